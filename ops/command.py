@@ -154,8 +154,8 @@ class Commands(typer.Typer):
     def add(self, function: Function) -> Function:
         """Register a function as a command.
 
-        The function returns an exit code, None or True for success, or False for exit code 1. Once
-        it has recorded a change in `Stack.changes`, a failure exits with 4 instead of 1.
+        The function may return an exit code. None and True mean 0, and False means 1. A command
+        that fails after it has changed something (see `Stack.changes`) exits with 4 instead of 1.
         """
 
         @wraps(function)

@@ -29,6 +29,6 @@ def read(settings: Settings) -> Standby:
     (docs/moving-in.md). Raises OpsError if the settings still describe a migration.
     """
     if settings.move:
-        what = "honeydue:move is set, but honeydue/moving was deleted"
+        what = "honeydue:move is set, but the package that implements it, honeydue/moving, is gone"
         raise OpsError(what, "restore that package, or finish the move: docs/moving-in.md")
     return Standby()

@@ -62,9 +62,9 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
 
 
 def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the CronJob names needed to detect a renamed service: (running, possible old names).
+    """Return the names of the application's active (not suspended) CronJobs, twice.
 
-    Both sets hold all of the application's CronJobs that are not suspended.
+    The pair mirrors `_singletons`: the workloads that run, and those that a rename must stop.
     """
     live = cluster.all(CronJob, labels=_OURS)
     running = {name_of(item) for item in live if not filled(item.spec).suspend}
@@ -72,10 +72,9 @@ def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
 
 
 def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the Deployment names needed to detect a renamed service.
+    """Return two sets of Deployment names: those with at least one replica, and the singletons.
 
-    The first set has the Deployments with at least one replica. The second has the possible old
-    names: the singleton Deployments, which must never run two pods at once.
+    A singleton must never run two pods at once, so it is stopped first when it is renamed.
     """
     live = cluster.all(Deployment, labels=_OURS)
     running = {name_of(item) for item in live if filled(item.spec).replicas}
@@ -169,7 +168,7 @@ def _wait_for(cluster: Cluster, pods: Sequence[Pod], report: Report) -> None:
     grace = max((filled(filled(pod.spec).terminationGracePeriodSeconds) for pod in pods), default=0)
     if left := wait_until(running, grace + JOB_SECONDS, report):
         raise OpsError(
-            f"{left[0]}, so the objects that it uses were not deleted",
+            f"{left[0]}, so obsolete Kubernetes objects that it may need were not deleted",
             f"wait for the pod to exit, or: kubectl -n {NAMESPACE} delete pod NAME; then rerun "
             "the command",
         )

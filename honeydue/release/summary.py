@@ -31,7 +31,7 @@ _SECRET_SETTINGS: Final = (
 
 
 class Label(StrEnum):
-    """The labels by which other modules select lines of the summary."""
+    """Labels that start lines of the deploy summary. Other modules filter the lines by them."""
 
     RELEASE = "release"
     EGRESS = "egress"

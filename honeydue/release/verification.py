@@ -137,7 +137,7 @@ class Verification:
         for name, observation in [*self._observations.items()]:
             observation.pods, _ = rollout.new_and_old_pods(self._cluster, name)
             if self._template(name) != observation.template:
-                raise OpsError(f"{name} was changed manually before it was verified")
+                raise OpsError(f"{name} was changed manually while its pods were being verified")
             for pod in observation.pods if observation.has_new_pods else ():
                 if is_true(pod, "Ready"):
                     observation.since = observation.since or time.monotonic()
@@ -188,10 +188,10 @@ class Verification:
         return [name for name, service in self._plan.settings.services.items() if service.hosts]
 
     def _is_new(self, observation: _Observation) -> bool:
-        """Return True if the observed service has pods that this deploy must watch for failures.
+        """Return True if the service has new pods, which must be watched for failures.
 
-        If the deploy changes the application's images or settings, any observed pod counts.
-        Otherwise only pods that were created during this Pulumi run count.
+        A pod is new if it was created during this Pulumi run. If the deploy changes the
+        application's images or settings, every pod in `observation` is treated as new.
         """
         kept = set() if self._plan.changes_the_release else self._earlier_pods
         return any(uid_of(pod) not in kept for pod in observation.pods)
@@ -211,7 +211,7 @@ class Verification:
 
     def _require_ready(self, name: str, pods: list[Pod]) -> None:
         if not pods:
-            raise OpsError(f"{name}: its new pods were removed during the observation")
+            raise OpsError(f"{name}: its new pods were removed while they were being verified")
         if unready := [pod for pod in pods if not is_true(pod, "Ready")]:
             probe = rollout.probe_failure(self._cluster, unready)
             what = f"{name}: a new pod is no longer ready\n  {probe}".strip()
@@ -227,7 +227,10 @@ class Verification:
             raise evidence.explain(self._cluster, what, pods, requests)
         if health.users_get_errors(counts):
             status = commands.ops("status")
-            pulumi.log.warn(f"{name} had {counts}, but no sustained increase. Check: {status}")
+            pulumi.log.warn(
+                f"{name} had {counts}. The error rate shows no sustained increase, so this does "
+                f"not fail the deploy. To check it: {status}"
+            )
         if not log.is_complete:
             return f"{counts}, but not every access log could be read"
         return health.describe_traffic(counts)

@@ -58,7 +58,7 @@ class Live:
         stack.forget()
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
-            what = "nothing was changed, because production has changed since the plan was shown"
+            what = "nothing was changed: the stack has been modified since the plan was shown"
             raise OpsError(what, "rerun the command")
 
     @property

@@ -56,8 +56,7 @@ def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager
     """Acquire the cluster lock, which keeps `ops` commands from running concurrently.
 
     Do nothing if the cluster is unreachable, or the namespace for the lock's ConfigMap is missing.
-
-    `repair`, `rebuild` and `move` must also work on an unreachable or empty cluster.
+    This lets `ops repair`, `rebuild` and `move` work on an unreachable or empty cluster.
     """
     possible = stack.outputs() and stack.connect().try_request("GET", path(Namespace, NAMESPACE)).ok
     return acquire_lock(stack, title) if possible else nullcontext()

@@ -100,8 +100,8 @@ def _require_unreachable(cluster: Cluster, lost: Sequence[str]) -> None:
     for name, url in cluster.servers.items():
         if name in lost and cluster.try_server(url, "/readyz").ok:
             raise OpsError(
-                f"{name} responds, but Hetzner lists no server with that name: it was "
+                f"the node {name} is running, but Hetzner lists no server with that name: it was "
                 "renamed, or the token is for another project",
-                "restore the server's name, or: "
+                "restore the server's name, or set the right token: "
                 f"{commands.pulumi('config set --secret honeydue:hcloudToken')}",
             )

@@ -68,7 +68,7 @@ class Maintenance:
                 new = self._stack.settings.reveal(user_data[name])
             if self.k3s.sha256 not in new:
                 raise OpsError(
-                    f"{K3S} has changed since the maintenance started",
+                    f"{K3S} was changed during node maintenance, and must be set back to resume",
                     commands.pulumi(f"config set {K3S} {self.k3s}"),
                 )
             self._take_out_of_service(name, permanently=True)
@@ -136,7 +136,9 @@ class Maintenance:
     def _server(self, name: str) -> Server:
         server = self._hetzner.server(name)
         if server is None:
-            raise OpsError(f"Hetzner has no server {name}", commands.ops("status"))
+            raise OpsError(
+                f"the server of the node {name} was not found at Hetzner", commands.ops("status")
+            )
         return server
 
     def _is_requested(self, work: str, name: str) -> bool:

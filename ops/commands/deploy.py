@@ -93,7 +93,9 @@ def deploy(
 
 def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
     if not history.deployed and not no_rollback:
-        what = "no release is recorded yet, so a failed deploy could not be rolled back"
+        what = (
+            "no release is recorded yet, so there is nothing to roll back to if this deploy fails"
+        )
         fix = f"record the running release: {commands.pulumi('up')}; or rerun with --no-rollback"
         raise OpsError(what, fix)
 

@@ -207,7 +207,7 @@ def _choose_steps(maintenance: Maintenance, choose: Choice) -> Mapping[str, str]
 
 
 def _recreate_cluster(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
-    print("The only manager holds all etcd data, so the cluster will be recreated.")
+    print("Reinstalling the only manager erases etcd, so the cluster will be recreated.")
     return rebuild(stack, Options(yes=yes, break_lock=break_lock), reinstall_all=True)
 
 
@@ -224,7 +224,8 @@ def _check_rebuilt_nodes(
             k3s.verify(maintenance.k3s)
             if missing := images.missing(stack, maintenance.cluster):
                 raise OpsError(
-                    f"a reinstalled node would be unable to pull {missing[0]}",
+                    f"a reinstalled node would be unable to pull {missing[0]} from the registry. "
+                    "The status report shows how to fix that",
                     commands.ops("status"),
                 )
         except UnreachableError as error:

@@ -37,7 +37,9 @@ def repair(
     refuse_during_maintenance(stack)
     if not stack.is_reachable() and (losses := Losses.of(stack)).cluster_lost:
         raise OpsError(
-            f"the cluster is lost and cannot be repaired: {losses}", commands.ops("status")
+            f"`ops repair` cannot recover this cluster: {losses}. "
+            "The status report shows how to recover it",
+            commands.ops("status"),
         )
     break_locks(stack, force=break_lock)
     stack.forget()
@@ -53,7 +55,9 @@ def repair(
             return False
         stack.engine.up(message="repair")
     if fix := old_cluster.current.unfinished_move(stack):
-        raise OpsError("the stack is repaired, but `ops move` has not moved the workers yet", fix)
+        raise OpsError(
+            "the stack is repaired, but `ops move` has yet to move the background workers", fix
+        )
     return True
 
 

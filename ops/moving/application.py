@@ -219,8 +219,8 @@ class OldApplication:
         """Replace the old cluster's Service addresses in `text` with those of the new cluster.
 
         `variable` is the name of the environment variable whose value is `text`. If it is given,
-        Redis URLs, passwords and database numbers are replaced too. `domain` is appended to each
-        new Service name.
+        Redis connection settings are converted too. `domain` is a DNS suffix to append to each new
+        Service name, for clients in another namespace.
         """
         if variable and self.redis:
             if self.uses_redis(text, variable):

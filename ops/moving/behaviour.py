@@ -148,8 +148,8 @@ def as_a_user(url: str) -> Reply:
 def standby_fetcher(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
     """Yield a function that requests a URL from the new cluster before DNS points to it.
 
-    The requests go through Cloudflare to alternative host names, whose ingress routes exist only
-    during the block.
+    The requests go through Cloudflare to host names such as `standby-api.example.com`. Their
+    ingress routes exist only inside the `with` block.
     """
     rules = [
         rule

@@ -24,8 +24,8 @@ def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator
         standby.check_progress(move, written)
     except OpsError as error:
         cause = (
-            "it differs from what the last `ops move` recorded, so deploys from this clone will "
-            "fail"
+            "this setting differs from what the last `ops move` recorded in the cluster, so "
+            "deploys with your copy of the stack file will fail"
         )
         yield Finding(progress.MOVE, "not up to date", "", cause, error.fix, critical=False)
     if users != worker or move.users != move.worker:
@@ -73,7 +73,7 @@ def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
         )
     if idle.redis and (tasks := idle.redis.waiting_tasks()):
         cause = (
-            f"this cluster runs no worker, but its queue length is {tasks}. If the number grows, "
-            "something there still enqueues tasks"
+            f"the {idle.name} cluster runs no worker to process them ({tasks} waiting). If the "
+            "number grows, something there still enqueues tasks"
         )
         yield Finding(f"the {idle.name} queue", "has tasks", "", cause, fix)

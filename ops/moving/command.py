@@ -136,7 +136,10 @@ class Mover:
                 f"cannot access the old cluster with {self._old.kubeconfig}",
                 *self._old.problems,
             ]
-            fix = f"pass a copy of its /etc/rancher/k3s/k3s.yaml: {commands.ops('move FILE')}"
+            fix = (
+                "copy /etc/rancher/k3s/k3s.yaml from one of its managers to FILE, then: "
+                f"{commands.ops('move FILE')}"
+            )
             if self.target is self._new and not self._old.identity:
                 fix += (
                     "\n       If its servers are down or deleted: "
@@ -373,7 +376,10 @@ class Mover:
                 f"{commands.ops('move --back')}",
             )
         if {*left_out.values()} & {"list", "stream"}:
-            what = f"any tasks in these keys of the {self.source.name} Redis will not run: {keys}"
+            what = (
+                f"these keys were not copied from the {self.source.name} Redis, so any tasks "
+                f"queued in them will not run: {keys}"
+            )
             raise OpsError(
                 what,
                 "compare the keys in both clusters with LRANGE or XRANGE: kubectl exec … -- "

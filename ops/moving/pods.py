@@ -21,7 +21,8 @@ def old_cluster(kubeconfig: str) -> Cluster:
         return Cluster(Kubernetes(shown.stdout))
     except (LookupError, TypeError, ValueError, OSError):
         what = f"{kubeconfig} is not a kubeconfig with a client certificate"
-        raise OpsError(what, "pass a copy of /etc/rancher/k3s/k3s.yaml") from None
+        fix = "copy /etc/rancher/k3s/k3s.yaml from a manager of the old cluster, and use that file"
+        raise OpsError(what, fix) from None
 
 
 def selects(selector: Object, labels: Mapping[str, str]) -> bool:

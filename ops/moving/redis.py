@@ -29,7 +29,8 @@ class RedisServer:
     """The Redis server of the old or the new cluster.
 
     In the new cluster, the application uses Redis database 0. In the old one, it may use another
-    database N. Methods take and return the new cluster's numbers, and swap 0 and N internally.
+    database N. Callers always refer to the application's database as 0, and this class translates
+    by swapping 0 and N.
     """
 
     def __init__(
@@ -42,7 +43,7 @@ class RedisServer:
             if (response := self._cli("PING")) == b"PONG":
                 return
         what = f"Redis rejects all of the application's passwords: {_shortened(response)}"
-        raise OpsError(what, "compare the application's REDIS_URL and REDIS_PASSWORD with Redis")
+        raise OpsError(what, "check the password in the application's REDIS_URL or REDIS_PASSWORD")
 
     @classmethod
     def behind(

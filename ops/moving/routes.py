@@ -55,7 +55,7 @@ def rules_of(cluster: Cluster) -> list[IngressRule]:
 
 
 def effective_rules(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
-    """Return the effective rule for each path of this host."""
+    """Return one ingress rule per path of this host, choosing the best match if several apply."""
 
     def rank(rule: IngressRule) -> tuple[bool, bool, bool, int]:
         return (
@@ -162,9 +162,8 @@ class MiddlewareObjects:
     ) -> Iterator[tuple[str, Object]]:
         """Yield the name and Kubernetes object of each Traefik middleware in `names`.
 
-        A `chain` middleware is replaced by its members.
-
-        The object is None if the middleware is not a custom resource.
+        A `chain` middleware is replaced by its members. `outer` lists the enclosing chains, to
+        prevent cycles. The object is None if the middleware is not a custom resource.
         """
         for name in (name for name in names if name not in outer):
             item: Object = self._objects.get(name)
@@ -195,7 +194,8 @@ def _custom(cluster: Cluster, plural: str) -> list[Object]:
 def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) -> list[str]:
     """Return the zone's hosts that point to the old cluster, following CNAMEs and wildcards.
 
-    A host counts if it resolves to a node, or to the address that `host` had before the move.
+    A host counts if it resolves to one of that cluster's nodes, or to the address that the
+    application's main host name, `host`, had before the move.
     """
     nodes = [node["status"].get("addresses") or () for node in cluster.all("Node")]
     ours = {record.name for record in records if is_ours(record)}
