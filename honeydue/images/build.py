@@ -199,8 +199,9 @@ def main(request: BuildRequest) -> dict[str, Any]:
         )
     if request.commit == INHERITED:
         raise BuildError(
-            f"cannot build {missing[0].service}, because the old cluster's commit is unknown. "
-            "Its image is missing from the registry, or its build settings have changed",
+            f"{missing[0].service} must be rebuilt: its image is missing from the registry, or its "
+            "build settings have changed. But that image came from the old cluster, and the "
+            "commit it was built from is unknown",
             f"deploy a commit: {commands.ops('deploy')}",
         )
     with explained(request):
@@ -412,9 +413,9 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
 def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
     """Raise BuildError if the Dockerfile has no ARG for a build argument that the image needs.
 
-    Arguments in the service's `build.args` are always needed. Stack-wide arguments are needed only
-    if the image serves web pages and the source code reads them. Even then, an ARG in one of
-    `others`, the other images with web pages, is enough.
+    Arguments in the service's `build.args` are always needed. An argument from
+    `honeydue:environment` is needed if the image serves web pages, the source code reads the
+    variable, and none of `others` (the other images with web pages) declares it.
     """
     stage = f"the stage {image.target}" if image.target else "the last stage"
     cause = f"does not reach {stage} of {image.dockerfile}, from which {image.service} is built"
@@ -468,8 +469,8 @@ def build(context: Path, image: Image, tag: str) -> str:
     """Build the image, push it as `tag`, and return its digest.
 
     All timestamps are set to 1970, so identical files produce the same digest and cause no rollout.
-    An image that serves browsers gets a timestamp derived from its content instead, because web
-    servers use a file's date and size for cache validation.
+    An image that serves browsers gets a timestamp derived from its content instead. With a fixed
+    date, a web server would tell browsers that a changed file was "not modified".
     """
     push = f"name={tag},push=true"
     with reporting_failed_step(image):
@@ -579,7 +580,8 @@ def run_binary(
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise BuildError(
             f"{command[-1]} has critical vulnerabilities, and will not be deployed",
-            "update the package; or ignore it, with an expiry date, in honeydue/trivyignore.yaml",
+            "update the vulnerable packages listed above; or add the vulnerabilities, with an "
+            "expiry date, to honeydue/trivyignore.yaml",
             output,
         )
     what = " ".join(command[:3])

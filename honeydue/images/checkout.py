@@ -56,7 +56,7 @@ class Checkout:
         )
 
     def head_after(self, commit: str) -> str:
-        """Return HEAD if it is ahead of `commit`, otherwise ""."""
+        """Return the short hash of HEAD if HEAD is ahead of `commit`, otherwise ""."""
         is_ahead = self.folder.is_dir() and self._git("rev-list", "-1", f"{commit}..HEAD")
         return self.short("HEAD") if is_ahead else ""
 

@@ -65,7 +65,7 @@ class Images(pulumi.ComponentResource):
         super().__init__("honeydue:images:Release", name, None, opts)
         self._began = time.time()
         self.images = {}
-        for suffix, builds in by_command(settings).items():
+        for suffix, builds in build_groups(settings).items():
             run = command.local.Command(
                 name + suffix,
                 create=_command_line(settings, builds, known),
@@ -105,7 +105,7 @@ class Images(pulumi.ComponentResource):
         images: dict[str, str] = printed["images"]
         for warning in printed["warnings"] if printed["built"] > self._began else ():
             pulumi.log.warn(warning)
-        if printed["built"] > self._began and docker_is_here():
+        if printed["built"] > self._began and has_docker_daemon():
             import pulumi_docker as docker  # noqa: PLC0415 - only needed after a build
 
             for service in printed["pushed"]:
@@ -121,7 +121,7 @@ class Images(pulumi.ComponentResource):
         return images
 
 
-def by_command(settings: Settings) -> dict[str, dict[str, Build]]:
+def build_groups(settings: Settings) -> dict[str, dict[str, Build]]:
     """Group the image builds by the Pulumi Command resource that runs them.
 
     Each key is the suffix of that resource's name: "" for the application's repository, or
@@ -198,10 +198,10 @@ def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
     return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]
 
 
-def docker_is_here() -> bool:
+def has_docker_daemon() -> bool:
     """Return True if Pulumi's Docker provider can find a daemon.
 
-    With Colima or a remote builder, builds can work even if it cannot.
+    Builds do not depend on this: the docker CLI can also use Colima or a remote builder.
     """
     return "DOCKER_HOST" in os.environ or any(
         Path(socket).expanduser().exists() for socket in SOCKETS

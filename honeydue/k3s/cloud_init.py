@@ -361,11 +361,12 @@ BOOTSTRAPPED: Final = (
 def k3s_unit(*, agent: bool) -> str:
     """Return the systemd unit from the K3s installer, extended with the steps of node.sh.
 
-    The ExecStartPre steps have no timeout, and systemd retries them indefinitely. `metadata` runs
-    first, so that no pod can read user_data. BOOTSTRAPPED runs once K3s is ready (Type=notify).
+    The ExecStartPre steps have no timeout, and systemd retries them indefinitely. The `metadata`
+    step blocks pods from the metadata service, which serves the secrets in user_data. On a
+    manager, the BOOTSTRAPPED command runs once K3s is ready (Type=notify).
 
-    The HTTP2_* variables make a kubelet detect a dead API server connection before its own node is
-    considered lost. By default, that takes 45 s.
+    The HTTP2_* variables make the kubelet detect a dead API server connection in 10 s instead of
+    45 s, so that it reconnects before its node is marked NotReady.
     """
     start = "ExecStart=/usr/local/bin/k3s agent"
     if not agent:

@@ -26,14 +26,14 @@ class AdmissionArgs:
 
 
 class Admission(pulumi.ComponentResource):
-    """A ValidatingAdmissionPolicy and its binding (docs/decisions.md).
+    """The policy that limits which images may run, and its binding (docs/decisions.md).
 
     Workloads depend on this component, so a new registry is allowed before a Deployment uses it.
     Both objects have fixed names and are updated in place, so enforcement has no gap. They are not
     retained on delete, because a leftover policy would reject images deployed by other tools.
 
-    A newly created policy may take effect a second late, which is harmless because it allows the
-    workloads that follow.
+    A new policy may take a second to take effect. Workloads need not wait for that, because the
+    policy would admit them anyway.
     """
 
     def __init__(

@@ -41,7 +41,7 @@ async def wait(cluster: Cluster, values: str) -> None:
 
 
 def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Report) -> None:
-    """Poll until Traefik has a ready pod, and the Helm values whose hash is `values`.
+    """Poll until the Helm values with the hash `values` are applied and a Traefik pod is ready.
 
     Raises RunError on timeout.
     """

@@ -29,7 +29,7 @@ def side_of(record: Record) -> Side:
     return "new" if is_ours(record) else "old"
 
 
-def users_of(host: str, records: Sequence[Record], zone: str) -> Side | None:
+def serving_cluster(host: str, records: Sequence[Record], zone: str) -> Side | None:
     """Return which cluster, "old" or "new", serves this host. None if neither has a DNS record."""
     sides = {side_of(record) for record in records if record.name == host}
     if sides:

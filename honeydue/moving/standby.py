@@ -21,7 +21,7 @@ from honeydue.config.mode import is_rollback
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.moving.records import parked, side_of, users_of
+from honeydue.moving.records import parked, serving_cluster, side_of
 from honeydue.release.standby import Standby
 
 PROGRESS: Final = "move"
@@ -29,9 +29,9 @@ PROGRESS: Final = "move"
 
 
 class Scaling:
-    """Keeps background workers that `ops move` has started or stopped from counting as drift.
+    """Tells the drift check which background workers `ops move` has started or stopped.
 
-    While migrating between clusters, that command scales them before Pulumi's state is updated.
+    That command scales them before Pulumi's state is updated, which would look like drift.
     """
 
     def __init__(self, move: Move | None, services: Services, written: Mapping[str, Any]) -> None:
@@ -67,10 +67,12 @@ def read(settings: Settings) -> Standby:
     if not (move or waiting) or not hosts:
         return Standby()
     if (records := _records(settings)) is not None:
-        check_users(move, users_of(hosts[0], records, zone))
+        check_traffic(move, serving_cluster(hosts[0], records, zone))
         # A host added to the services config later also waits for the next `ops move`.
         old = {record.name for record in records if side_of(record) == "old"}
-        waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
+        waiting = [
+            host for host in hosts if host in old or serving_cluster(host, records, zone) == "old"
+        ]
     kubeconfig = state.outputs().get("adminKubeconfig")
     written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}
     if move and written and is_rollback():  # The state may predate the last `ops move`.
@@ -115,7 +117,7 @@ def progress(cluster: Kubernetes) -> Mapping[str, Any]:
     return (written.data if written else None) or {}
 
 
-def check_users(move: Move | None, actual: str | None) -> None:
+def check_traffic(move: Move | None, actual: str | None) -> None:
     """Raise OpsError unless the settings and DNS agree on which cluster serves the traffic."""
     if not move and actual == "old":
         raise OpsError(
@@ -151,7 +153,8 @@ def command(to: str | None) -> str:
 def _outdated(actual: str, to: str | None) -> OpsError:
     return OpsError(
         f"honeydue:move is not up to date: {actual}. Nothing was changed",
-        f"git pull; if that move was killed or never committed: {command(to)}",
+        f"git pull; if `ops move` was killed, or its config change was never committed: "
+        f"{command(to)}",
     )
 
 

@@ -36,8 +36,8 @@ class Background:
         """Start a deploy step, such as a database backup, in the background.
 
         Return a Pulumi input that resolves to `result` once the step has finished. A preview skips
-        the step. Resources that the step waits for do not become dependencies of the input, so they
-        are not pulled into a `pulumi up --target`.
+        the step. The step may wait for resources, but Pulumi does not see those as dependencies,
+        so `pulumi up --target` does not have to include them.
         """
         if pulumi.runtime.is_dry_run():
             step.close()

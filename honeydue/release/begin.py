@@ -143,7 +143,7 @@ def announce(plan: Plan) -> None:
         pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
         is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live
-        condition = "" if is_frozen else ", unless it updates that object"
+        condition = "" if is_frozen else ", unless your settings also change that object"
         pulumi.log.warn(
             f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
             f"To revert it: {commands.ops('repair')}"
@@ -207,9 +207,9 @@ def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
     """
     if drifts := drift.compare(cluster, state.objects(), expected):
         raise OpsError(
-            f"{drifts[0].name} has drifted, which the summary of planned changes could not show "
-            "because the cluster was unreachable. No service was changed",
-            "rerun the command",
+            f"{drifts[0].name} has drifted. The plan did not show this, because the cluster was "
+            "unreachable at the time. No service was changed",
+            "rerun the command; it will list the drift in its plan",
         )
 
 

@@ -87,8 +87,8 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
         names = sorted({*revision.reverted} - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
-                f"{revision} reverted a manual change to {', '.join(names)}, which will not be "
-                "restored"
+                f"{revision} reverted a manual change to {', '.join(names)}. The rollback will "
+                "not restore that change"
             )
     for name in plan.settings.services:
         if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:

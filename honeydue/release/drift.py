@@ -235,7 +235,7 @@ def _compare_one(
 
 
 def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Response:
-    """Submit the manifest as a server-side dry run, which fills in its defaults."""
+    """Submit the manifest as a server-side dry run. The response has the defaults filled in."""
     url = f"{where}?dryRun=All&{AS_PULUMI}"
     if is_whole:
         return cluster.request("PUT", url, manifest, also_ok=_REJECTED)
@@ -243,7 +243,10 @@ def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool
 
 
 def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iterator[str]:
-    """Yield the paths of differing fields. Extra fields in `live` count only with `whole`."""
+    """Yield the paths of the fields that differ between two JSON values.
+
+    If `whole` is false, ignore fields that exist only in `live`.
+    """
     if at in _IGNORED or expected == live or "annotations.pulumi.com/" in at:
         return
     parts = _parts(expected, live, whole=whole)

@@ -190,9 +190,11 @@ class Plan:
         """Return each service's normal request and error counts, to compare its new pods with.
 
         These are usually `measured_now`. But an earlier failed deploy may have raised the current
-        error rate, which would make a bad release look normal. The counts from before that deploy
-        are used if it ran a database migration. They are also used if it replaced pods and this run
-        deploys a new release.
+        error rate, which would make a bad release look normal. So use the counts from before the
+        failed deploy in two cases:
+
+        - It ran a database migration.
+        - It replaced pods, and this run deploys a new release.
         """
         for revision in self.history.unfinished:
             if revision.migrations or (revision.went_live and self._is_new_release):

@@ -90,8 +90,8 @@ class Resources:
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
     """Return True if this Pulumi run must skip updating a Kubernetes object that has drifted.
 
-    This applies to an object that is missing from the cluster and will not be recreated first. It
-    also applies to a manually changed workload, unless this run is meant to revert drift.
+    A run that leaves drift in place skips drifted workloads and deleted objects. A run that
+    reverts drift skips nothing, but its preview skips deleted objects, which do not exist yet.
     """
     # Pulumi's provider cannot update a missing object, but it can replace an immutable one.
     is_missing = not drift.live and not drift.manifest.get("immutable")

@@ -48,7 +48,9 @@ def _previous(history: History, deployed: Revision) -> Revision:
         elif revision.release not in rejected:
             return revision
     raise OpsError(
-        f"there is no earlier release than {deployed} to roll back to", commands.ops("releases")
+        f"no earlier release to roll back to: every stored release is the same as {deployed}, "
+        "has failed, or was rolled back",
+        commands.ops("releases"),
     )
 
 
@@ -130,8 +132,9 @@ def _restore_options(
     """Yield advice on which database backup to restore when rolling back to `target`.
 
     `migrations` are the deploys that may have changed the schema since `target`'s code was first
-    deployed. Suggest the backup from before the first one after `target`. If `target` was itself a
-    rollback, some may precede it, so also suggest the backup from before the oldest.
+    deployed. Each normally took a backup first. Suggest the earliest such backup after `target`.
+    If `target` was itself a rollback, migrations before it may also be at fault, so suggest the
+    backup of the oldest migration too.
     """
     oldest = migrations[0]
     nearest = next((one for one in migrations if one.number > target.number), oldest)
@@ -165,7 +168,7 @@ def _restore_command(migrated: Revision) -> str:
     return commands.ops(f"database restore {migrated.backup} {shlex.quote(name)}")
 
 
-def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
+def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:
     """Return the stack config with `adminEmails` set to `emails`, unless it is already set.
 
     That setting lists who may log in to the admin hosts through Cloudflare Access. Without it,
@@ -181,15 +184,17 @@ def _settings(stack: str, history: History, target: Revision, *, code_only: bool
         if code_only:
             live = history.release_of(history.live[-1])
             config = _with_images(stack, history.config_of(live), live, release)
-            return parse(stack, with_people(config, live.admin_emails))
+            return parse(stack, with_admin_emails(config, live.admin_emails))
         config = history.config_of(release)
-        return parse(stack, with_people({**config, IMAGES: release.digests}, release.admin_emails))
+        return parse(
+            stack, with_admin_emails({**config, IMAGES: release.digests}, release.admin_emails)
+        )
     except SettingsError as error:
         problem = error.problems[0]
+        other_way = "without" if code_only else "with"
         raise OpsError(
             f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
-            "try with or without --code-only, or choose another revision: "
-            f"{commands.ops('releases')}",
+            f"try {other_way} --code-only, or choose another revision: {commands.ops('releases')}",
         ) from None
 
 

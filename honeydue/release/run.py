@@ -44,7 +44,7 @@ _FULL_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
 _UNPREPARED: Final = (
     "the release in your settings was not deployed: it needs a database backup or a migration "
-    "first, and those do not run when a resource is skipped (as with --target) or fails. "
+    "first. Neither ran, because a resource failed or was skipped (as with --target). "
     "Targeted infrastructure changes have been applied"
 )
 
@@ -154,7 +154,8 @@ class ReleaseRun:
         """Back up the database if this deploy needs a backup.
 
         The backup waits for the image builds and for the Kubernetes resources declared so far.
-        Return an input that resolves to `last` afterwards.
+        It also waits for the resource `last`. Return an input that resolves to that resource once
+        the backup is done, for use in `depends_on`.
         """
         resources = self._resources.of("command", "kubernetes")
         earlier_steps = self._steps.so_far()
@@ -324,7 +325,10 @@ class ReleaseRun:
             await asyncio.gather(*earlier_steps)
             resources = self._resources.of("command", "kubernetes", "cloudflare")
             if not await self._resources.are_applied(resources) or self._recorder.is_targeted:
-                pulumi.log.warn("This run skipped resources, so nothing was verified.")
+                pulumi.log.warn(
+                    "This run skipped resources (as with --target), so nothing was verified: "
+                    "the final health checks and the smoke test did not run."
+                )
                 self._recorder.is_targeted = True
                 await self._recorder.stop("the run skipped resources, and was not verified")
                 return

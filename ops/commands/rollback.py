@@ -16,7 +16,7 @@ from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
 from honeydue.release.history import Revision
 from honeydue.release.plan import Plan
-from honeydue.release.rollback import choose_target, with_people
+from honeydue.release.rollback import choose_target, with_admin_emails
 from honeydue.release.summary import render, summarize
 from ops.cluster.consent import Live, require_consent
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
@@ -109,7 +109,7 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
     try:
         written = stack.settings.decrypted()
         wanted = sides.with_release(written, plan.release.settings)
-        change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
+        change = changes.difference(written, with_admin_emails(wanted, plan.release.admin_emails))
         if change:
             copy = save_file(file.name, file.read_text())
             say(

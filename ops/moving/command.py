@@ -24,7 +24,7 @@ from honeydue.config.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.errors import OpsError
 from honeydue.moving import standby
-from honeydue.moving.records import renames, side_of, users_of
+from honeydue.moving.records import renames, serving_cluster, side_of
 from honeydue.release import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.command import BreakLock, Commands, StackOption, Yes
@@ -116,7 +116,7 @@ class Mover:
             url: Reply(*reply) for url, reply in json.loads(written.get("replies", "{}")).items()
         }
         """The old cluster's responses, saved because DNS no longer points to it after the move."""
-        users = users_of(settings.hosts[0], self._records, settings.dns.zone)
+        users = serving_cluster(settings.hosts[0], self._records, settings.dns.zone)
         self._is_repeated = users == self._worker == self.target.name
         source, target = self.source.redis, self.target.redis
         self._redis = RedisCopy(source, target) if source and target else None

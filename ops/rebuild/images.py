@@ -19,7 +19,7 @@ from honeydue.config.services import prebuilt_images
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
-from honeydue.images.images import by_command, credentials, request
+from honeydue.images.images import build_groups, credentials, request
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.rebuild.plan import Rebuild, release_to_restore
@@ -82,7 +82,7 @@ def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
 
 
 def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
-    for builds in by_command(rebuild.settings).values():
+    for builds in build_groups(rebuild.settings).values():
         wanted = request(rebuild.settings, builds, rebuild.digests)
         git = ("git", "-C", str(rebuild.stack.folder / wanted.checkout))
         if builds.keys() & rebuild.to_build and _fails(*git, "cat-file", "-e", wanted.commit):
@@ -119,7 +119,7 @@ def build_missing(rebuild: Rebuild) -> Digests:
     """
     settings = rebuild.settings
     digests = dict(rebuild.digests)
-    for builds in by_command(settings).values() if rebuild.to_build else ():
+    for builds in build_groups(settings).values() if rebuild.to_build else ():
         try:
             with variables(**credentials(settings, builds)), chdir(rebuild.stack.folder):
                 result = build.main(request(settings, builds, digests))

@@ -15,7 +15,7 @@ from honeydue.hetzner.stock import Placement
 from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.release import Release
-from honeydue.release.rollback import with_people
+from honeydue.release.rollback import with_admin_emails
 from honeydue.release.summary import Label, Line, describe_changes, summarize
 from ops.cluster.consent import Live
 from ops.cluster.losses import Losses
@@ -163,7 +163,9 @@ def use_deployed_release(rebuild: Rebuild) -> None:
     release = release_to_restore(rebuild.stack.releases())
     if release and not rebuild.uses_the_file:
         written = rebuild.draft.settings.decrypted()
-        wanted = with_people(sides.with_release(written, release.settings), release.admin_emails)
+        wanted = with_admin_emails(
+            sides.with_release(written, release.settings), release.admin_emails
+        )
         rebuild.draft.settings.write(changes.difference(written, wanted))
 
 

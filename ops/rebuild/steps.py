@@ -26,7 +26,7 @@ from honeydue.config.changes import IMAGES
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
-from honeydue.images.images import by_command
+from honeydue.images.images import build_groups
 from honeydue.release import smoke_test
 from honeydue.release.dangers import dangers
 from honeydue.release.summary import render
@@ -260,7 +260,7 @@ def _forget_what_is_replaced(plan: Rebuild) -> None:
     state = plan.stack.backend.export()
     forget(state, names=_old_addresses(plan))
     if plan.to_build:  # The build commands' outputs refer to images that no longer exist.
-        forget(state, names=[f"Command::release{end}" for end in by_command(plan.settings)])
+        forget(state, names=[f"Command::release{end}" for end in build_groups(plan.settings)])
     if plan.is_full:
         forget(state, "kubernetes:", *(KEYS if plan.replaces_keys else ()))
         outputs = {ROOT: {}, outage.NODES: {outage.DISCARDED: True}}

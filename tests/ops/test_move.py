@@ -242,7 +242,7 @@ def test_move_renames_records_of_any_type_in_both_directions(
     for to in ways:
         zone.rename(records.renames(zone.records(), DNS.zone, HOSTS, to))
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
-        assert records.users_of(HOSTS[0], zone.records(), DNS.zone) == to
+        assert records.serving_cluster(HOSTS[0], zone.records(), DNS.zone) == to
     ours = [record for record in zone.records() if record.content == NEW]
     with pytest.raises(OpsError, match="traffic was not switched"):  # the old records were deleted
         records.renames(ours, DNS.zone, HOSTS, "old")
