@@ -80,7 +80,7 @@ BUILDX_CONFIG={configuration} exec {buildx} "$@"
 def prepare(home: Home) -> None:
     """Create the sample application's git checkout and fake `docker` and `trivy` scripts.
 
-    Those that already exist are kept.
+    An existing checkout or script is left unchanged.
     """
     make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
@@ -97,13 +97,13 @@ def turn_on(home: Home) -> None:
     states = (home.state / ".pulumi" / "stacks").rglob("*.json")
     if not is_on(home) and any("command:local:Command" in file.read_text() for file in states):
         raise RehearsalError(
-            "this rehearsal was deployed with simulated images, which `pulumi up` would keep\n"
+            "cannot switch to real images: this rehearsal is already deployed with simulated ones\n"
             "  fix: make reset && make rehearse IMAGES=1"
         )
     if reason := why_not():
         raise RehearsalError(reason)
     if module := missing_for_policies():
-        print(f"network policies are not enforced: this kernel has no {module}", flush=True)
+        print(f"network policies are not enforced: missing kernel module {module}", flush=True)
     cache.make(*binaries.IMAGES)
     serve.ensure_registry(home)
     write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)

@@ -16,7 +16,7 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
         if not (home.root / "old").exists():
             raise RehearsalError(
                 "this rehearsal has no simulated old cluster to stop\n"
-                "  fix: create one: python -m rehearsal old"
+                "  fix: to create it, run: python -m rehearsal old"
             )
         control(place(home).hcloud, "DELETE", "/old")
         return "stopped the old cluster. To restart it: python -m rehearsal old"

@@ -46,9 +46,14 @@ def read(stack: str) -> Section:
     try:
         document: Section = _yaml().load(file)
     except FileNotFoundError:
-        raise RehearsalError(f"there is no {file.name}\n  fix: make rehearse STACK=prod") from None
+        raise RehearsalError(
+            f"there is no {file.name}\n"
+            "  fix: set STACK to an existing stack, for example: make rehearse STACK=prod"
+        ) from None
     except YAMLError as error:
-        raise RehearsalError(f"{file.name} is not valid YAML\n  fix: {error}") from None
+        raise RehearsalError(
+            f"{file.name} is not valid YAML: {error}\n  fix: correct its syntax"
+        ) from None
     return document if isinstance(document, dict) else {}
 
 
@@ -127,7 +132,10 @@ class Copy:
         command = ["pulumi", "config", "set-all", "--path", *secrets]
         done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise RehearsalError(f"Pulumi rejected these settings\n  fix: {done.stderr.strip()}")
+            raise RehearsalError(
+                f"Pulumi rejected {file.name}, the copy of your stack file: {done.stderr.strip()}\n"
+                "  fix: correct the original stack file, then rerun the command"
+            )
 
     def _replace_accounts(self, stack: str) -> None:
         config = self._config
@@ -234,10 +242,10 @@ class Copy:
             self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"
 
     def _sources(self) -> Iterator[tuple[Section, Section, str]]:
-        """Yield where the stack config stores the path and commit of each source repository.
+        """Yield `(source, section, key)` for each git repository that images are built from.
 
-        For each tuple `(a, b, key)`, `a["path"]` is the git checkout's directory, and `b[key]` is
-        the commit to build.
+        `source` and `section` are parts of the stack config that the caller can edit:
+        `source["path"]` is the checkout's directory, and `section[key]` is the commit to build.
         """
         builds = _builds(self._config)
         yield from [(build, build, "commit") for build in builds if build.get("path")]
@@ -255,8 +263,9 @@ class Copy:
                 section[key] = DoubleQuotedScalarString(images.head(folder))
             except subprocess.CalledProcessError:
                 raise RehearsalError(
-                    f"{folder} is not a git checkout with a commit\n"
+                    f"{folder} is not a git checkout, or has no commits\n"
                     "  fix: correct honeydue:app.path or the service's build.path; or omit IMAGES=1"
+                    " to rehearse without building your images"
                 ) from None
             self.replaced["Commits"] = "the HEAD of each checkout"
 

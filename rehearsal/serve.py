@@ -129,7 +129,7 @@ def place(home: Home) -> Place:
 
 
 def _listening() -> Iterator[tuple[int, int]]:
-    """Yield the second octet and the port of each socket that listens on loopback."""
+    """Yield `(block, port)` for each TCP socket that listens on 127.<block>.x.x."""
     for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
         fields = line.split()
         host, _, port = fields[1].partition(":")
@@ -192,15 +192,15 @@ def write(home: Home, changed: dict[str, Any]) -> None:
 # --- querying the daemon ---
 
 
-def serving(home: Home, how: int = READY) -> int | None:
+def serving(home: Home, state: int = READY) -> int | None:
     """Return the PID of the rehearsal's background daemon, or None if it is not ready.
 
-    With `how=RUNS`, also return the PID of a daemon that is starting or stopping.
+    With `state=RUNS`, also return the PID of a daemon that is starting or stopping.
 
     The daemon is identified by its lock on serve.lock, which the kernel releases when it exits. The
     daemon must not call this itself, because closing the file would release that lock.
     """
-    query = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, how, 1, 0)  # C's `struct flock`
+    query = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, state, 1, 0)  # C's `struct flock`
     with contextlib.suppress(FileNotFoundError), home.lock_file.open("rb") as lock:
         response = fcntl.fcntl(lock, fcntl.F_GETLK, query)
         kind, _, _, _, process = struct.unpack("hhqqi", response)

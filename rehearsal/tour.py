@@ -291,7 +291,10 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
             essence = "\n".join(errors) or "".join(text.readlines()[-15:])
             fix = "correct the error, then rerun `make rehearse` to resume"
             if "currently locked" in essence:
-                fix = "wait for the other run; if it was killed: make reset && make rehearse"
+                fix = (
+                    "wait for the Pulumi run that has locked the stack; if it was killed:"
+                    " make reset && make rehearse"
+                )
             raise RehearsalError(
                 f"`pulumi {command[0]}` failed:\n\n{textwrap.indent(essence, '  ')}\n\n"
                 f"Full Pulumi log: {readable(log(home))}\n"

@@ -12,16 +12,16 @@ Address = tuple[str, int]
 
 
 @dataclass(frozen=True)
-class Known:
+class PodEndpoint:
     """Describes how the local simulation handles requests to one pod.
 
-    If the pod runs no process, `answers` is the HTTP status to return on its behalf. Otherwise
-    `answers` is 0, and `ports` maps each pod port to the address of the local process.
+    If a local process runs the pod, `ports` maps each pod port to that process's address.
+    Otherwise the simulation responds for the pod, with the HTTP status `fake_status`.
     """
 
     name: str
     image: str  # the image's digest
-    answers: int = 0
+    fake_status: int = 0
     ports: Mapping[int, Address] = field(default_factory=dict)
 
 
@@ -64,7 +64,7 @@ class Kubelets:
 
     home: Home
     programs: Mapping[str, Start] = field(default_factory=dict)
-    pods: dict[str, Known] = field(default_factory=dict)
+    pods: dict[str, PodEndpoint] = field(default_factory=dict)
     """Pods by IP address.
 
     A terminated pod is kept until its address is reused, because Traefik routes to it until its

@@ -33,9 +33,10 @@ BEAT_SECONDS: Final = 10.0  # lease renewal interval; the node is NotReady after
 class Kubelet:
     """A simulated kubelet that runs the pods of one node.
 
-    `registry` returns the image registry's address, or "" if real containers are disabled. With
-    real containers, a real kubelet runs alongside this one. `admin` returns the Kubernetes client
-    that labels pods to hand them over to the real kubelet.
+    If real containers are enabled, the node also runs a real kubelet. This one hands pods over to
+    it by labelling them, using the Kubernetes client that `admin` returns.
+
+    `registry` returns the image registry's address, or "" if real containers are disabled.
     """
 
     def __init__(

@@ -64,7 +64,7 @@ def _connect(
     """
     client.sendall(UPGRADE)
     typed: SimpleQueue[bytes] = SimpleQueue()
-    threading.Thread(target=_type, args=(stdin, typed), daemon=True).start()
+    threading.Thread(target=_write_stdin, args=(stdin, typed), daemon=True).start()
     streams: dict[str, int] = {}
     headers = zlib.compressobj()
 
@@ -109,8 +109,8 @@ def _connect(
     send("error", json.dumps(_status(exit_code())).encode(), LAST)
 
 
-def _type(stdin: Any, typed: SimpleQueue[bytes]) -> None:
-    """Copy queued input to the command's stdin, which may block."""
+def _write_stdin(stdin: Any, typed: SimpleQueue[bytes]) -> None:
+    """Copy queued input to the command's stdin. Runs in a thread, as writes may block."""
     with contextlib.suppress(OSError, ValueError), stdin:
         while data := typed.get():
             stdin.write(data)

@@ -12,7 +12,7 @@ Data = Callable[[str, str], dict[str, bytes]]
 """Returns the data of a ConfigMap or Secret, given its kind and name. Raises LookupError."""
 
 
-def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Container:
+def resolve_container(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Container:
     """Resolve a container's command and environment so that it can run as a local process.
 
     `spec` is the container's entry in the pod spec. Its volumes are written under `folder`, and its
@@ -26,10 +26,10 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
         return re.sub(r"\$(\$)|\$\(([^()]+)\)", lambda it: it[1] or known.get(it[2], it[0]), text)
 
     for source in spec.get("envFrom") or ():
-        for name, content in _named(source, data)[1].items():
+        for name, content in _read_reference(source, data)[1].items():
             known[source.get("prefix", "") + name] = content.decode()
     for variable in spec.get("env") or ():
-        wanted, entries = _named(variable.get("valueFrom") or {}, data)
+        wanted, entries = _read_reference(variable.get("valueFrom") or {}, data)
         value = entries[wanted["key"]].decode() if wanted else expanded(variable.get("value", ""))
         is_field = "fieldRef" in (variable.get("valueFrom") or {})
         known[variable["name"]] = address if is_field else value
@@ -39,7 +39,7 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
         target = folder / "volumes" / mount["name"]
         mounts[mount["mountPath"]] = target / mount.get("subPath", "")
         target.mkdir(parents=True, exist_ok=True)
-        wanted, entries = _named(volumes[mount["name"]], data)
+        wanted, entries = _read_reference(volumes[mount["name"]], data)
         for item in wanted.get("items") or [{"key": name, "path": name} for name in entries]:
             file = target / item["path"]
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -64,8 +64,11 @@ def localize(text: str, paths: Mapping[str, str]) -> str:
     return re.sub(rf"({inside})(?![\w.-])", lambda match: paths[match[0]], text)
 
 
-def _named(source: Json, data: Data) -> tuple[Json, dict[str, bytes]]:
-    """Return the ConfigMap or Secret reference in a volume or variable, and its data."""
+def _read_reference(source: Json, data: Data) -> tuple[Json, dict[str, bytes]]:
+    """Read the ConfigMap or Secret that a volume or environment variable refers to.
+
+    Return the reference and the data, or two empty dicts if `source` has no such reference.
+    """
     for field, wanted in source.items():
         for kind in ("ConfigMap", "Secret"):
             if field.lower().startswith(kind.lower()):

@@ -25,10 +25,10 @@ from typing import Any, Final, Self
 from rehearsal.cluster.clients import Api, Refused, Unreachable, now
 from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
-from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
+from rehearsal.kubelet.addresses import Kubelets, PodEndpoint, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
 from rehearsal.kubelet.failures import ImageFault, failure_of
-from rehearsal.kubelet.invocation import given, localize
+from rehearsal.kubelet.invocation import localize, resolve_container
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -140,7 +140,7 @@ class Pod:
     def command(self, words: list[str]) -> list[str]:
         """Rewrite the paths in a `kubectl exec` command to local paths."""
         if not self._paths:  # No local process runs for this container.
-            self._paths = given(
+            self._paths = resolve_container(
                 self.pod, self._main.spec, self.address, self._data, self.folder
             ).paths
         return [localize(word, self._paths) for word in words]
@@ -166,8 +166,8 @@ class Pod:
         kubelets, image = self._node.kubelets, self._main.spec["image"]
         failure = failure_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
-        answers = 500 if failure.kind == "answers-500" else 200
-        kubelets.pods[self.address] = Known(name, digest, answers)
+        fake_status = 500 if failure.kind == "answers-500" else 200
+        kubelets.pods[self.address] = PodEndpoint(name, digest, fake_status)
         self.folder.mkdir(parents=True, exist_ok=True)
         if failure.kind == "pull-fails":
             why = f"{image}: not found"
@@ -212,7 +212,7 @@ class Pod:
         if is_helper:  # Skip Redis init containers, which need a real pod network.
             self._log(container, container.restarts).touch()
             return 0
-        program = self._started(container, start) if start else None
+        program = self._start_process(container, start) if start else None
         if container is self._main:
             self._phase = "Running"
         runs = {"running": {"startedAt": now()}}
@@ -281,14 +281,16 @@ class Pod:
             self._wait()
         return 0
 
-    def _started(self, container: _Container, start: Start) -> Program:
+    def _start_process(self, container: _Container, start: Start) -> Program:
         """Start the local process that runs in place of the container.
 
         Retry until the ConfigMaps and Secrets that the container references can be read.
         """
         while True:
             try:
-                resolved = given(self.pod, container.spec, self.address, self._data, self.folder)
+                resolved = resolve_container(
+                    self.pod, container.spec, self.address, self._data, self.folder
+                )
                 program = start(resolved, self._node.kubelets)
                 break
             except (LookupError, Unreachable, Refused) as error:
@@ -298,7 +300,9 @@ class Pod:
         kubelets = self._node.kubelets
         self._paths = resolved.paths
         name = self.pod["metadata"]["name"]
-        kubelets.pods[self.address] = Known(name, container.spec["image"], ports=program.ports)
+        kubelets.pods[self.address] = PodEndpoint(
+            name, container.spec["image"], ports=program.ports
+        )
         self.environment |= {**resolved.environment, **program.environment}
         self.console = console = Console(self._log(container, container.restarts), container.spec)
         streams: dict[str, Any] = console.streams

@@ -108,7 +108,10 @@ KUBECONFIG: Final = {
 
 
 def _full_name(image: str) -> str:
-    """Return containerd's name for an image: add the registry, and drop a tag before a digest."""
+    """Return the fully qualified image name that containerd uses.
+
+    `redis:8@sha256:…` → `docker.io/library/redis@sha256:…`
+    """
     name = re.sub(r":[^:/]+@", "@", image)
     name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
     return re.sub(r"^docker\.io/(?=[^/]+$)", "docker.io/library/", name)
@@ -118,7 +121,7 @@ class RealKubelet:
     """Runs a real kubelet and containerd for one node. `registry` is the image registry's address.
 
     `tls` secures log requests from the API server. kube-proxy, the policy controller and CoreDNS
-    use the credentials of `admin`.
+    authenticate with the credentials of the Kubernetes client that `admin` returns.
     """
 
     def __init__(

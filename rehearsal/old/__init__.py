@@ -104,7 +104,7 @@ class OldProduction:
         Also schedule a reminder in the sample application, due in 24 hours, so that there is
         pending work to migrate.
         """
-        while not self._has_all_objects():
+        while not self._apply_manifests():
             time.sleep(1)
         for method, host, path in (("GET", "admin", "/"), ("POST", "app", "/api/reminders?in=24h")):
             while self._status(method, f"{host}.{ZONE}", path) not in (200, 401):
@@ -119,7 +119,7 @@ class OldProduction:
         except httpx.HTTPError:
             return 0
 
-    def _has_all_objects(self) -> bool:
+    def _apply_manifests(self) -> bool:
         """Apply the old cluster's Kubernetes manifests, and return whether that succeeded.
 
         Return False if its node is still booting.

@@ -117,7 +117,9 @@ class KubernetesProvider(Provider):
         while (now := self._reach().get(path)) and now["metadata"]["uid"] == uid:
             if time.monotonic() > until or step.cancelled():
                 finalizers = ", ".join(now["metadata"].get("finalizers", ()))
-                raise ProviderError(f"{step.id} is still being deleted ({finalizers})")
+                raise ProviderError(
+                    f"{step.id} is still being deleted (finalizers: {finalizers or 'none'})"
+                )
             time.sleep(POLL_SECONDS)
 
     def _reach(self) -> Api:
@@ -131,8 +133,8 @@ class KubernetesProvider(Provider):
     def _apply(self, path: str, inputs: Properties, *, is_preview: bool = False) -> Properties:
         """Apply server-side. Field ownership conflicts fail unless patchForce is set."""
         query = {
-            "fieldManager": _mark(inputs, "patchFieldManager") or "pulumi-kubernetes",
-            "force": _mark(inputs, "patchForce") or "false",
+            "fieldManager": _annotation(inputs, "patchFieldManager") or "pulumi-kubernetes",
+            "force": _annotation(inputs, "patchForce") or "false",
             **({"dryRun": "All"} if is_preview else {}),
         }
         return dict(self._reach().call("PATCH", f"{path}?{urlencode(query)}", inputs, APPLY))
@@ -201,7 +203,7 @@ def _with_inputs(live: Properties, inputs: Properties) -> Properties:
 
 def _waits_for(live: Properties) -> str:
     """Return what a Deployment's rollout is waiting for, or "" if it is complete."""
-    if live["kind"] != "Deployment" or _mark(live, "skipAwait") == "true":
+    if live["kind"] != "Deployment" or _annotation(live, "skipAwait") == "true":
         return ""
     status, wanted = live.get("status") or {}, live["spec"]["replicas"]
     if status.get("observedGeneration", 0) < live["metadata"]["generation"]:
@@ -235,23 +237,23 @@ def _at(inputs: Properties, path: str) -> Any:
     return value
 
 
-def _mark(item: Properties, name: str) -> str | None:
+def _annotation(item: Properties, name: str) -> str | None:
     """Return the value of the annotation `pulumi.com/<name>`."""
     return (item["metadata"].get("annotations") or {}).get(f"pulumi.com/{name}")
 
 
-def as_live(inputs: Any, meant: Any, live: Any) -> Any:
+def as_live(inputs: Any, normalised: Any, live: Any) -> Any:
     """Return the inputs, with drifted values replaced by their live values.
 
-    `meant` is the inputs as normalised by the API server, so that defaults and equivalent values
-    ("1000m" and "1") do not count as drift.
+    `normalised` is the inputs as the API server would store them. `live` is compared with that, so
+    that defaults and equivalent values ("1000m" and "1") do not count as drift.
     """
-    if meant == live:
+    if normalised == live:
         return inputs
-    if all(isinstance(side, dict) for side in (inputs, meant, live)):
+    if all(isinstance(side, dict) for side in (inputs, normalised, live)):
         return {
-            key: as_live(value, meant.get(key), live.get(key))
+            key: as_live(value, normalised.get(key), live.get(key))
             for key, value in inputs.items()
-            if key in live or key not in meant
+            if key in live or key not in normalised
         }
     return live

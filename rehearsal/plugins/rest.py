@@ -21,7 +21,7 @@ def endpoint(variable: str) -> str:
     if urlsplit(url).hostname != "127.0.0.1":
         raise ProviderError(
             f"{variable} is {url or 'not set'}, but the rehearsal's providers connect to 127.0.0.1 "
-            "only; start them with the environment of `python -m rehearsal env`"
+            "only; start them with the variables that `python -m rehearsal env` prints"
         )
     return url.rstrip("/")
 

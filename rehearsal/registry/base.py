@@ -99,7 +99,7 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
             builder.build(["--provenance=false", *epoch, "--output", output, folder], server)
         digest = builder.digest(image)
     if digest is None:
-        raise RehearsalError(f"{image} was pushed, but is missing from {server}")
+        raise RehearsalError(f"{image} was pushed, but the registry {server} cannot find it")
     return f"{image}@{digest}"
 
 

@@ -57,7 +57,10 @@ class FakeRegistry:
         return self._serve(request)
 
     def _is_public(self, request: Request) -> bool:
-        """Return True for a lookup of a third-party image, which simulated nodes can always run."""
+        """Return whether this is a HEAD request, by digest, for an image never pushed here.
+
+        The fake treats such an image as a public third-party one, and reports that it exists.
+        """
         repository, _, digest = request.path.partition("/manifests/sha256:")
         is_own = (self._folder / repository.rpartition("/")[2]).exists()
         return request.method == "HEAD" and bool(digest) and not is_own

@@ -57,8 +57,7 @@ class Packages(Part):
         if unreachable and not is_x86:
             url, _ = unreachable.urls(platform.machine())
             raise RehearsalError(
-                f"{self.name} for Arm is available only from upstream, and {url} cannot be"
-                " reached\n"
+                f"{url} cannot be reached, and it is the only source of {self.name} for Arm\n"
                 "  fix: check the network, then rerun the command"
             )
         try:

@@ -21,7 +21,11 @@ _CHECKSUM: Final = re.compile(r"(?m)^([0-9a-f]{64})\b[ *]*(?:\./)?(\S*)")
 
 @dataclass(frozen=True)
 class Download:
-    """A Linux release archive. `{arch}` in its URLs becomes arm64 or the value of `x86`."""
+    """A tool's downloadable release archive for Linux.
+
+    `{arch}` in the URLs is replaced with the CPU architecture. The field `x86` holds the
+    publisher's name for x86-64; Arm is always "arm64".
+    """
 
     archive: str
     checksums: str  # SHA-256

@@ -46,7 +46,8 @@ def install(home: Home, *beside: Part) -> None:
 def _place(program: Path, folder: Path) -> None:
     """Install a binary atomically, without disturbing a running `pulumi`.
 
-    Avoids symlinks, because the CLI warns about a language host outside its own directory.
+    Use a hard link or a copy. With a symlink, the Pulumi CLI would warn that its language host is
+    outside the CLI's directory.
     """
     fresh = folder / f".{program.name}.{os.getpid()}"
     try:

@@ -45,7 +45,7 @@ PACKAGES: Final = {
 
 
 def missing(uses: Sequence[str]) -> list[str]:
-    """Return the Debian packages whose binaries are not installed."""
+    """Return the Debian packages to install for `uses`, which are keys of PACKAGES."""
     path = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin"])
     return [
         package
@@ -75,12 +75,12 @@ def install(packages: Sequence[str]) -> None:
     )
 
 
-def dying_with_parent(command: Sequence[str], number: str = "KILL") -> list[str]:
-    """Wrap a command so that it receives the signal when the thread that started it exits.
+def dying_with_parent(command: Sequence[str], signal: str = "KILL") -> list[str]:
+    """Wrap a command so that it receives `signal` when the thread that started it exits.
 
     This ensures that a killed rehearsal leaves no processes behind.
     """
-    return [shutil.which("setpriv") or "setpriv", "--pdeathsig", number, "--", *command]
+    return [shutil.which("setpriv") or "setpriv", "--pdeathsig", signal, "--", *command]
 
 
 def install_missing(*uses: str) -> None:

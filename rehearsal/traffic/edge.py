@@ -53,17 +53,17 @@ class ErrorPage(Exception):  # noqa: N818 - represents an HTTP response
 class Site:
     """The settings with which the fake Cloudflare proxy connects to one host name's origins.
 
-    `authorities` holds the CAs (PEM) trusted for the origin. `shows` is whether the proxy presents
-    its client certificate.
+    `authorities` holds the CAs (PEM) trusted for the origin. `sends_client_cert` is whether
+    Authenticated Origin Pulls (mTLS) is enabled.
     """
 
     origins: tuple[str, ...]
     ssl: str
     authorities: str
-    shows: bool
+    sends_client_cert: bool
 
 
-def _named(state: State, host: str) -> list[Any]:
+def _dns_records(state: State, host: str) -> list[Any]:
     """Return the host's DNS records, falling back to the matching wildcard."""
     for name in (host, f"*.{host.partition('.')[2]}"):
         if records := [record for record in state["records"].values() if record["name"] == name]:
@@ -73,14 +73,14 @@ def _named(state: State, host: str) -> list[Any]:
 
 def find(state: State, host: str) -> Site:
     """Look up the host's proxy settings in the fake Cloudflare's state. Raises ErrorPage."""
-    records = _named(state, host)
+    records = _dns_records(state, host)
     if not records:
         raise ErrorPage(530, f"{host} has no record", code=1016)
     # One proxied record is enough: the vendor then proxies them all ("Round-robin DNS").
     if not any(record["proxied"] for record in records):
         raise ErrorPage(530, f"{host} is not proxied: DNS bypasses Cloudflare", code=1016)
     if records[0]["type"] == "CNAME":
-        records = _named(state, records[0]["content"])
+        records = _dns_records(state, records[0]["content"])
     # The servers' IPv6 addresses are in the documentation range and are unreachable.
     origins = tuple(sorted(r["content"] for r in records if r["type"] == "A"))
     if not origins:
@@ -90,15 +90,15 @@ def find(state: State, host: str) -> Site:
         origins=origins,
         ssl=settings.get("ssl", {}).get("value", "full"),
         authorities="".join(a["certificate"] for a in state["authorities"].values()),
-        shows=settings.get("tls_client_auth", {}).get("value") == "on",
+        sends_client_cert=settings.get("tls_client_auth", {}).get("value") == "on",
     )
 
 
 class CloudflareProxy:
     """A fake of Cloudflare's reverse proxy, as a WSGI application that is served over HTTPS.
 
-    `reach` maps an origin's address and port to a local listener. The proxy connects to origins
-    from the address `source` with the client certificate `pair`.
+    `reach` translates an origin server's public IP and port to the local ones that simulate them.
+    The proxy connects from the IP `source`, and `pair` is its TLS client certificate and key.
     """
 
     def __init__(
@@ -147,7 +147,11 @@ class CloudflareProxy:
             "CF-Connecting-IP": client,
         }
         secure = site.ssl in ("full", "strict")  # Other modes use HTTP on port 80.
-        pool = self._pool(host, site.ssl, site.authorities, site.shows) if secure else self._pool()
+        pool = (
+            self._pool(host, site.ssl, site.authorities, site.sends_client_cert)
+            if secure
+            else self._pool()
+        )
         at = self._reach(address, 443 if secure else 80)
         waits = {"connect": CONNECT_SECONDS, "read": RESPONSE_SECONDS, "write": RESPONSE_SECONDS}
         scheme, target = "https" if secure else "http", request.environ["RAW_URI"]
@@ -168,7 +172,11 @@ class CloudflareProxy:
         return Response([response.content], response.status, kept)
 
     def _new_pool(
-        self, _host: str = "", mode: str = "", authorities: str = "", shows: bool = False
+        self,
+        _host: str = "",
+        mode: str = "",
+        authorities: str = "",
+        sends_client_cert: bool = False,
     ) -> httpcore.ConnectionPool:
         """Create a pool of connections to origin servers for the Cloudflare SSL mode `mode`.
 
@@ -181,7 +189,7 @@ class CloudflareProxy:
             context.verify_mode = ssl.CERT_NONE
         elif authorities:
             context.load_verify_locations(cadata=authorities)
-        if shows:
+        if sends_client_cert:
             context.load_cert_chain(self._pair.crt, self._pair.key)
         return httpcore.ConnectionPool(
             ssl_context=context,

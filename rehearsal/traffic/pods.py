@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 from typing import Final
 
-from rehearsal.kubelet.addresses import Known, Kubelets
+from rehearsal.kubelet.addresses import Kubelets, PodEndpoint
 from rehearsal.kubelet.network import splice
 
 CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
@@ -45,13 +45,13 @@ class _Connection(BaseHTTPRequestHandler):
 
     protocol_version = "HTTP/1.1"
     server: Pods
-    pod: Known
+    pod: PodEndpoint
 
     def handle(self) -> None:
         with contextlib.suppress(OSError):
             address, port = self._read_destination()
             pod = self.server.kubelets.pods.get(address)
-            if pod and pod.answers:
+            if pod and pod.fake_status:
                 self.pod = pod
                 self.wfile.write(CONNECTED)
                 super().handle()
@@ -76,7 +76,7 @@ class _Connection(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"
-        self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.answers)
+        self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.fake_status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

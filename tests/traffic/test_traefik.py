@@ -26,7 +26,7 @@ from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
-from rehearsal.kubelet.addresses import Address, Known, Kubelets
+from rehearsal.kubelet.addresses import Address, Kubelets, PodEndpoint
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
 from rehearsal.traffic.chart import DAEMON_SET, render
@@ -169,7 +169,7 @@ def running(
     """Run Traefik, replacing `old` with `new` in its arguments."""
     address, edge = (f"127.36.{os.getpid() % 250}.{last}" for last in (1, 254))
     at = {POD[1]: ("127.0.0.1", pod.server_port)}
-    kubelets = Kubelets(Home(folder), pods={POD[0]: Known("api", "", ports=at)})
+    kubelets = Kubelets(Home(folder), pods={POD[0]: PodEndpoint("api", "", ports=at)})
     values = traefik_values(namespace="honeydue", trusted_ips=[CLOUDFLARE], k3s=k3s)
     dynamic = folder / "dynamic"
     dynamic.mkdir()
