@@ -21,7 +21,7 @@ DIRECTORY: Final = "HONEYDUE_ADVICE_DIRECTORY"
 
 @dataclass(frozen=True)
 class Shell:
-    """The Pulumi stack and project directory that a suggested command must specify.
+    """Formats the commands that messages suggest, adding the stack and directory where needed.
 
     A field is empty if the operator's shell already uses the right stack or directory.
     """

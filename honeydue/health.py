@@ -182,10 +182,10 @@ def judge_canary(
 
 
 def baseline(requests: Collection[Request], now: datetime) -> Counts:
-    """Return the error and request counts before a deploy, to compare the new release with.
+    """Return the pre-deploy error and request counts that a new release is compared against.
 
-    If the last minute is significantly worse than the whole period, an outage has just begun, and
-    only that minute is counted.
+    If the last minute is significantly worse than `requests` overall, an outage has just begun,
+    and only that minute is counted.
     """
     last_minute = Counts.of([one for one in requests if now - one.at < timedelta(minutes=1)])
     whole = Counts.of(requests)
@@ -245,7 +245,8 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
 def keeps_restarting(pod: Json, now: datetime) -> bool:
     """Return True if the pod's containers have exited at least three times and are not stable.
 
-    A container counts as stable once it has stayed up clearly longer than before its last exit.
+    A running container is stable once it has outlasted its previous run by two minutes, or if that
+    run lasted at least an hour.
     """
     for status in _containers(pod):
         last = _last_exit(status)
@@ -461,7 +462,7 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
 
 
 def _full_disk(node: str) -> Problem:
-    cause = "deleting unused images no longer frees enough space. At 85 %, its pods are evicted"
+    cause = "deleting unused images no longer frees enough space. Pods are evicted at 85 % full"
     return Problem(f"{node}'s disk", "nearly full", cause, commands.ops(f"nodes replace {node}"))
 
 

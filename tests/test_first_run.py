@@ -35,7 +35,9 @@ def test_the_default_url_verifies_a_server_that_requires_tls(
     settings = sample.settings()
     connection = dict.fromkeys(("user", "password", "name"), "honeydue")
     connection |= {"host": address, "port": str(DATABASE_PORT), "sslMode": "verify-full"}
-    url = settings.database.in_form("url", connection).replace(CA_PATH, f"{tmp_path}/ca.pem")
+    url = settings.database.connection_value("url", connection).replace(
+        CA_PATH, f"{tmp_path}/ca.pem"
+    )
 
     def connect(url: str) -> str:
         (tmp_path / "ca.pem").write_text(str(settings.database.ca_bundle(connection)))

@@ -90,8 +90,9 @@ def before_creating(
         problem = await asyncio.to_thread(check)
         if problem is LEFTOVER:  # Only warn, because `ops repair` also starts with a preview.
             pulumi.log.warn(
-                f"the rule for honeydue:dns.{setting} already exists at Cloudflare, probably from "
-                f"an interrupted run\n  fix: {commands.ops('repair')}"
+                f"the rule for honeydue:dns.{setting} already exists at Cloudflare, but not in "
+                "Pulumi's state. An interrupted run probably created it"
+                f"\n  fix: {commands.ops('repair')}"
             )
         elif problem:
             raise pulumi.RunError(f"honeydue:dns.{setting} {problem}")
@@ -104,7 +105,7 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Left
     """Return the reason why the Cloudflare rate limit rule cannot be created.
 
     Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the ruleset
-    already exists, and is either empty or this cluster's.
+    is missing only from Pulumi's state: it exists, and is empty or named after this cluster.
     """
     disable = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
@@ -124,7 +125,7 @@ def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
     """Return the reason why a Cloudflare Access login cannot be set up for the host.
 
     Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the host
-    already has an Access application.
+    already has an Access application, which Pulumi's state does not record.
     """
     application, denied = _query(lambda: zone.client().access_application_id(host))
     if denied:

@@ -18,7 +18,7 @@ OTHER_CREDENTIALS: Final = (
 
 
 def refuse_other_credentials() -> pulumi.ResourceOptions:
-    """Return resource options that keep unrelated credentials from being sent to Cloudflare.
+    """Return resource options that block changes if the shell has other Cloudflare credentials.
 
     The provider sends environment variables such as CLOUDFLARE_API_KEY along with the stack's
     token. If one is set, these options make every create or update of a Cloudflare resource fail.

@@ -26,7 +26,7 @@ class ProtectionArgs:
 
 
 class Protection(pulumi.ComponentResource):
-    """The rate limit (honeydue:dns.clientLimit) and admin login (`adminEmails`), if configured."""
+    """Cloudflare's optional rate limit (`dns.clientLimit`) and admin login (`dns.adminEmails`)."""
 
     def __init__(
         self, name: str, args: ProtectionArgs, opts: pulumi.ResourceOptions | None = None

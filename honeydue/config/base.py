@@ -36,9 +36,10 @@ _CAUSES: Final = {
 
 
 class Advice(str):
-    """A validation error's fix that is an instruction, rather than a suggested value.
+    """Instructions for fixing a validation error.
 
-    It is printed verbatim, except that `{stack}` is replaced with the stack name.
+    A plain string as a fix becomes the value in a `pulumi config set` command. An `Advice` is
+    printed as it is, with `{stack}` replaced by the stack name.
     """
 
 

@@ -100,7 +100,7 @@ def warnings(settings: Settings) -> Iterator[Error]:
     """Yield warnings for settings that are valid but probably mistakes."""
     declared = settings.services
     if preset.is_honeydue(declared):
-        share = preset.connections_of_a_pod(settings.database, declared)
+        share = preset.connections_per_pod(settings.database, declared)
         yield from preset.warnings(settings.environment, settings.secrets, share)
     elif settings.preset:
         fix = Advice("set build.target to api on the honeyDue API service, or remove the preset")

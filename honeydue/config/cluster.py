@@ -66,7 +66,9 @@ class Operator(Section):
     @classmethod
     def _at_least_one(cls, cidrs: tuple[OperatorNetwork, ...]) -> tuple[OperatorNetwork, ...]:
         if not cidrs:
-            raise ValueError("is empty, and `pulumi up` itself must reach the API server")
+            raise ValueError(
+                "is empty, so the firewall would block `pulumi up` from the API server"
+            )
         if all(cidr.version == 6 for cidr in cidrs):
             cause = "is missing: the API servers are reached by IPv4, but only IPv6 is listed"
             refuse(((len(cidrs),), cause, ""))
@@ -115,7 +117,7 @@ class ClusterSettings(Section):
 
     @property
     def bootstrap_node(self) -> NodeSettings:
-        """The only node that may initialize a new cluster, which it does if no peer responds."""
+        """The first manager. It initializes a new cluster if it finds no existing one to join."""
         return self.managers[0]
 
     def private_ip(self, node: NodeSettings) -> IPv4Address:

@@ -60,8 +60,8 @@ class DatabaseBackups(Section):
 class DatabaseSettings(Section):
     """The settings for the database connection and its backups.
 
-    If `honeydue:preset` applies, the connection parameters come from the application's variables,
-    such as DB_HOST, instead.
+    A stack that runs the honeyDue application (`honeydue:preset`) takes the connection parameters
+    from that application's variables instead, such as DB_HOST.
     """
 
     host: Annotated[str, AfterValidator(validators.host_or_public_address)] | None = None
@@ -104,7 +104,7 @@ class DatabaseSettings(Section):
         rehearsed = os.environ.get("HONEYDUE_EDGE", "").partition(",")[2]
         return _public_cas() + (Path(rehearsed).read_text() if rehearsed else "")
 
-    def in_form(self, form: str, connection: Connection) -> str:
+    def connection_value(self, form: str, connection: Connection) -> str:
         """Return one database connection parameter, or the whole connection URL.
 
         `form` is a parameter name such as `host`, the word `url`, or a custom URL scheme with an

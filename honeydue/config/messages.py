@@ -118,7 +118,8 @@ def _explain_section_error(
 ) -> tuple[str, str]:
     """Return the cause and the fix to print for a moved, unknown or invalid setting.
 
-    `known` maps the paths of valid settings to their fields. `names` is the path to look up there.
+    `known` maps the paths of valid settings to their fields. `names` is the setting's key in
+    `known`: a path without list indexes.
     """
     place, cause, suggestion = error
     if moved_to := _MOVED.get(names):
@@ -166,8 +167,8 @@ def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack
 def _set_variable(place: Place, suggestion: str, stack: str) -> str:
     """Return a `pulumi config set` command to suggest for a missing or invalid variable.
 
-    `place` is the config path of an environment variable or secret. For an environment variable,
-    the value is `suggestion`, or else a built-in example, or else the placeholder VALUE.
+    `place` is the config path of an environment variable or secret. `suggestion` is the value to
+    propose, if any. It is ignored for secrets.
     """
     variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":

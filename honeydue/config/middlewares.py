@@ -46,7 +46,7 @@ def chains(declared: Services) -> dict[Route, list[Middleware]]:
         routes += [
             route for entry in service.middlewares for route in _routes_to(entry, service, declared)
         ]
-    applied = {route: passed_by(route, declared) for route in routes}
+    applied = {route: applying_to(route, declared) for route in routes}
     guarded = {(route.host, route.service_name) for route in applied if applied[route]}
     return {
         route: chain or ([NO_OP] if (route.host, route.service_name) in guarded else [])
@@ -54,7 +54,7 @@ def chains(declared: Services) -> dict[Route, list[Middleware]]:
     }
 
 
-def passed_by(route: Route, declared: Services) -> list[Middleware]:
+def applying_to(route: Route, declared: Services) -> list[Middleware]:
     """Return the Traefik middlewares that apply to requests for the route's host and path."""
     return [entry for entry in declared[route.service_name].middlewares if _applies(entry, route)]
 

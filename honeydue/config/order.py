@@ -16,7 +16,7 @@ Graph = dict[str, set[str]]
 
 
 def predecessors(declared: Services) -> Graph:
-    """Map each service and `preDeploy` job to everything that precedes it, in topological order.
+    """Map each service and `preDeploy` Job, in rollout order, to the ones that it must wait for.
 
     A service starts before its callers, and services that call each other start together. Within
     those constraints, migrations run first, one at a time, followed by the primary service.

@@ -33,9 +33,11 @@ def parse(
 ) -> Settings:
     """Return the validated settings, or raise a `SettingsError` that lists every problem.
 
-    `config` maps keys (the `honeydue:` prefix is optional) to plain objects, or to strings as
-    Pulumi provides them, with objects as JSON. `written` is the stack file's config, with secrets
-    still encrypted. `spelled` is the same, but with every scalar as its unparsed source text.
+    `config` is the decrypted config. Keys may omit `honeydue:`, and objects may be JSON strings.
+
+    Two optional views of the stack file enable more checks. `written` has its secrets still
+    encrypted, to detect plaintext ones. `spelled` has each value exactly as typed, to detect
+    numbers that YAML changes (010 becomes 8).
     """
     given: dict[str, Any] = {
         _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
@@ -71,7 +73,7 @@ def _read_sections(
         errors += checks.admin_host_errors(dns, declared)
         names["zone"] = dns.zone
     if database := _if_valid(DatabaseSettings, sections["database"]):
-        share = preset.connections_of_a_pod(database, declared)
+        share = preset.connections_per_pod(database, declared)
         names["connections"] = str(min(share, preset.DEFAULT_CONNECTIONS))
     errors += _read_variables(sections, declared, names)
     if not sections.get("release") and _builds_the_application(declared):
@@ -116,7 +118,7 @@ def _read_variables(
 
 
 def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
-    """Parse `honeydue:services`. Return the services without invalid fields, and the errors.
+    """Parse `honeydue:services`. Return (services, errors), treating invalid fields as unset.
 
     This needs no secrets and no other valid setting, so it also works on the stored config of an
     earlier release.
@@ -193,7 +195,7 @@ def _plaintext_required(place: Place) -> Iterator[Error]:
     if place[0] in ("environment", "services"):
         cause = "is encrypted, but pods will get it in plaintext; move secrets to honeydue:secrets"
         yield place, cause, REMOVE
-    elif sides.is_of_a_release(f"honeydue:{'.'.join(names_in(place))}"):
+    elif sides.is_release_setting(f"honeydue:{'.'.join(names_in(place))}"):
         yield place, "must not be encrypted: a rollback would write it back in plaintext", ""
 
 

@@ -148,10 +148,10 @@ _RISKY_VALUES: Final = (
 
 
 def with_stages(declared: Services) -> dict[str, Service]:
-    """Return the services, marking which part of the honeyDue application each one runs.
+    """Return the services, with `stage` set on those that run the honeyDue application.
 
-    A service's `stage` is set to its Dockerfile target if that is `api`, `worker` or `admin`. If no
-    service builds `api`, the stack runs another application, and no service is marked.
+    `stage` is the service's Dockerfile target: `api`, `worker` or `admin`. If no service builds
+    `api`, the application is not honeyDue, and the services are returned unchanged.
     """
     stages = {
         n: service.build.target
@@ -195,9 +195,9 @@ def hosts_of(target: Target, declared: Services) -> list[str]:
 def complete(given: Mapping[str, object], declared: Services, **names: str) -> dict[str, object]:
     """Return the environment variables in `given`, plus honeyDue's defaults for unset ones.
 
-    Other applications get no defaults. `names` holds the values for the placeholders {zone},
-    {database} and {connections} in the defaults. A default with an unresolved placeholder is
-    omitted.
+    Defaults are added only if the stack runs the honeyDue application. They are templates, and
+    `names` fills in their {zone}, {database} and {connections}. A default that cannot be filled in
+    is omitted.
     """
     values = {name: as_text(value) for name, value in given.items() if value is not None}
     if not is_honeydue(declared):
@@ -254,7 +254,7 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
                 yield (name,), f"is missing: {variable.meaning}", ""
 
 
-def connections_of_a_pod(database: DatabaseSettings, declared: Services) -> int:
+def connections_per_pod(database: DatabaseSettings, declared: Services) -> int:
     """Return how many database connections each pod may open within the server's limit.
 
     PostgreSQL reserves three connections for superusers.

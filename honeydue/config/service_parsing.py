@@ -71,7 +71,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     """Parse `honeydue:services`. Return the services, and errors with paths relative to that key.
 
     An invalid field is treated as unset, so that the rest of the service is still validated. `zone`
-    and `suffix` are used to expand short hostnames (`stacks.host`).
+    and `suffix` expand short hostnames: `app` becomes, for example, `app-staging.example.com`.
     """
     if not isinstance(given, dict) or not given:
         return {}, [((), "must define at least one service", Advice(f"see the examples in {BOOK}"))]

@@ -182,7 +182,7 @@ class Middleware(Section):
         if len(kinds) != 1 or not isinstance(fields[kinds[0]] or {}, dict):
             raise ValueError(
                 "must be one of Traefik's middlewares with its options, such as"
-                " { headers: { frameDeny: true } }; the only other keys allowed are host and path"
+                " { headers: { frameDeny: true } }, and optionally a host or path to limit it to"
             )
         return {"kind": kinds[0], "options": fields[kinds[0]] or {}, **where}
 
@@ -323,7 +323,7 @@ class ServiceConfig(Section):
     @classmethod
     def _not_root(cls, user: object) -> object:
         if user in (0, "0", "root"):
-            raise ValueError("must not be root. Most images work with any other user ID")
+            raise ValueError("must not be root. Use a non-zero user ID, such as 1000")
         return user
 
 
@@ -444,7 +444,7 @@ def hosts(services: Iterable[Service]) -> list[str]:
 
 
 def prebuilt_images(declared: Services) -> list[str]:
-    """Return the images that services name in `image` or in a `patch`, instead of building."""
+    """Return the prebuilt images that the services' `image` and `patch` settings reference."""
     patches = json.dumps([service.patch for service in declared.values()])
     named = {service.image for service in declared.values() if service.image}
     return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))

@@ -27,8 +27,7 @@ Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower cas
 class Move(Section):
     """The progress of a migration from an old cluster to this one (docs/moving-in.md).
 
-    `ops move` updates the fields `users` and `worker` before it switches the user traffic or the
-    background workers.
+    `ops move` records each switch of user traffic or background workers here, then performs it.
     """
 
     users: Literal["old", "new"]
@@ -172,7 +171,7 @@ class Settings(Section):
         """
         values = self.secret_values
         for name, form in service.database.items():
-            values[name] = self.database.in_form(form, self.connection_of(service))
+            values[name] = self.database.connection_value(form, self.connection_of(service))
         return {name: values[name] for name in self.secrets_of(service) if name in values}
 
     def egress_of(self, service: Service) -> list[int]:
@@ -206,8 +205,8 @@ class Settings(Section):
         """Return the names of the secrets that a service gets as environment variables.
 
         Secrets that the service mounts as files are excluded, unless its `environment` references
-        them as `$(NAME)`. Mounting all secrets as a directory excludes only those in
-        `honeydue:secrets`, not the generated Redis credentials.
+        them as `$(NAME)`. A `{ secrets: all }` mount does not contain the generated Redis
+        credentials, so they remain environment variables.
         """
         files = {file.secret for file in service.files.values()}
         if any(file.secrets for file in service.files.values()):

@@ -39,7 +39,7 @@ OF_A_RELEASE: Final = (
 """The settings that a rollback restores. All others, except IMAGES, are infrastructure."""
 
 
-def is_of_a_release(path: str) -> bool:
+def is_release_setting(path: str) -> bool:
     """Return True if a rollback restores this setting, such as `honeydue:redis.memory`."""
     return any(f"{path}.".startswith(f"{own}.") for own in OF_A_RELEASE)
 

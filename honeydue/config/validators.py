@@ -42,7 +42,7 @@ def plain(value: str) -> str:
 
 
 def filled_in(value: str) -> str:
-    """Accept any value except CHANGE_ME and text that an environment variable cannot hold."""
+    """Reject the placeholder CHANGE_ME, and characters that an environment variable cannot hold."""
     if value == "CHANGE_ME":
         raise ValueError("is still a placeholder")
     if re.search("[\0\ud800-\udfff]", value):
@@ -125,11 +125,11 @@ bucket: Final = matching(
 
 
 def host_or_public_address(value: str) -> str:
-    """Require a hostname or public IPv4 address. Pods cannot reach IPv6 or private networks."""
+    """Require a hostname or public IPv4 address. Network policies block other addresses."""
     if not re.fullmatch(r"[0-9.]+", plain(value)):
         return host(value)
     if not IPv4Address(value).is_global:
-        raise ValueError("is not a public address, so pods cannot reach it")
+        raise ValueError("is not a public address, so network policies block pods from reaching it")
     return value
 
 
@@ -147,11 +147,13 @@ def operator_network(value: object) -> IPv4Network | IPv6Network:
     try:
         parsed = ip_network(str(value))
     except ValueError:  # The original message includes the value.
-        raise ValueError("is not a CIDR range, or has host bits set; use /32 for one IP") from None
+        raise ValueError(
+            "is not a CIDR range such as 203.0.113.0/24, or 203.0.113.7/32 for one IP"
+        ) from None
     if parsed.prefixlen < (16 if parsed.version == 4 else 32):
-        raise ValueError("opens the port to a large part of the internet; use your own address")
+        raise ValueError("would admit too much of the internet; use /16 (IPv6: /32) or narrower")
     if any(parsed.version == other.version and parsed.overlaps(other) for other in _NOT_PUBLIC):
-        raise ValueError("is not a public network; the firewall sees only public addresses")
+        raise ValueError("is not a public network; use the public IP that you connect from")
     return parsed
 
 
@@ -162,7 +164,7 @@ secret: Final = matching(r".{8,}", "at least 8 characters")
 
 def password(value: str) -> str:
     if len(plain(value)) < 12 or len(set(value)) < 6:
-        raise ValueError("must be at least 12 characters, 6 of them different")
+        raise ValueError("must be at least 12 characters long, with at least 6 distinct characters")
     return value
 
 

@@ -57,8 +57,8 @@ async def read_project(
 ) -> Project | None:
     """Fetch the project's servers from Hetzner.
 
-    Return None during a rollback, or if the request fails and this run will create no server.
-    Otherwise a failed request raises OpsError.
+    A rollback skips the request and returns None. If the request fails, warn and return None, or
+    raise OpsError if this run needs to create servers.
     """
     if is_rollback():
         return None
@@ -148,8 +148,9 @@ async def describe_new(
     }
     if new and len(project.names) <= NEW_ACCOUNT_LIMIT < len(project.names) + len(new):
         pulumi.log.warn(
-            f"the project will have {len(project.names) + len(new)} servers, and a new account may "
-            f"be limited to {NEW_ACCOUNT_LIMIT}\n  fix: check Limits at {CONSOLE}"
+            f"the Hetzner project will have {len(project.names) + len(new)} servers, and a new "
+            f"account may be limited to {NEW_ACCOUNT_LIMIT}\n"
+            f"  fix: check your server limit under Limits at {CONSOLE}"
         )
     if new:
         with suppress(OpsError):

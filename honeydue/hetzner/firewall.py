@@ -17,9 +17,9 @@ ANYWHERE = ("0.0.0.0/0", "::/0")
 
 
 def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
-    """Return the whole inbound policy. A port without a source stays closed.
+    """Return all inbound firewall rules. A port with an empty allowlist stays closed.
 
-    Hetzner allows 500 effective rules and counts one per source. This policy uses about 50.
+    Hetzner allows 500 rules, and counts each source CIDR range as one. These add up to about 50.
     """
     inbound = (
         ("ping", "icmp", None, ANYWHERE),

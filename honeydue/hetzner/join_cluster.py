@@ -38,12 +38,11 @@ After this timeout `pulumi up` continues anyway, because its remaining changes m
 
 
 def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
-    """Return True if a K3s cluster already exists, so that no new server may initialize one.
+    """Return True if a K3s cluster already exists, in which case all new servers must join it.
 
-    The bootstrap node, which normally initializes the cluster, then joins like any other node. Also
-    return True if Hetzner is unreachable (`project` is None), because no server is created then.
+    If Hetzner's servers could not be listed (`project` is None), assume that the cluster exists.
     """
-    if outage.is_discarded(state.resources()):
+    if outage.is_rebuild_unfinished(state.resources()):
         return False
     if project is None:
         return True
@@ -79,7 +78,7 @@ async def check_cluster_and_remove_lost_nodes(
     """
     nodes = await peek(running) or {}  # unknown in the first preview
     _warn_of_unready_nodes(nodes)
-    if is_rollback() or outage.is_discarded(state.resources()):
+    if is_rollback() or outage.is_rebuild_unfinished(state.resources()):
         return
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
     project = await peek(at_hetzner)
@@ -93,7 +92,7 @@ async def check_cluster_and_remove_lost_nodes(
 def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
     for node in nodes.values():
         if not node.ready:
-            why = "If it hosts the worker pod, no new worker will start until the node recovers"
+            why = "If a background worker runs on it, no new worker will start until it recovers"
             pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: {commands.ops('status')}")
 
 
@@ -112,9 +111,10 @@ def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
 
 
 def remove_lost_node(api: Cluster, name: str, report: Report) -> None:
-    """Remove a node whose server no longer exists, unless the node remains Ready.
+    """Remove a Kubernetes node that has no Hetzner server of the same name.
 
-    K3s rejects a new node while etcd has a member with the same name.
+    This frees the name in etcd, so that a replacement can join. A node that stays Ready is kept,
+    because its server was only renamed.
     """
 
     def still_ready() -> list[str]:
@@ -148,8 +148,8 @@ def refuse_undrained_deletion(
             raise NodeError(
                 f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
                 "has left the cluster, because honeydue:protect is false\n"
-                f"  fix: restore its entry, then: {protect}; {commands.pulumi('up')}. "
-                "After that, remove the entry again"
+                f"  fix: add it back to the list, then: {protect}; {commands.pulumi('up')}. "
+                "That enables draining before deletion, so you can then remove it again"
             )
 
 
@@ -224,7 +224,7 @@ def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
                 hetzner.power(server, "poweroff")
             except OpsError as error:
                 rebuild = commands.ops("rebuild")
-                fix = f"if its physical host is down, delete {name} at {CONSOLE}; then: {rebuild}"
+                fix = f"if Hetzner cannot power off {name}, delete it at {CONSOLE}; then: {rebuild}"
                 raise NodeError(error.what, fix) from None
             report(f"{name} is powered off.")
 
@@ -248,8 +248,9 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> N
 
     if left := wait_until(problems, seconds, _log_progress):
         raise NodeError(
-            f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. Rerun the command "
-            "to resume. If a server never joins, delete it in the Hetzner Console, then: "
+            f"timed out waiting for nodes to join the cluster: {'; '.join(left)}\n"
+            f"  fix: {WHERE_TO_LOOK}. Rerun the command to resume.\n"
+            "       If a server never joins, delete it in the Hetzner Console, then: "
             f"{commands.ops('rebuild')}\n"
             f"       If this cluster has never been up: {commands.ops('rebuild --new-keys')}"
         )

@@ -52,8 +52,9 @@ class NodeRemoval:
         name = server.name
         if name in [node.name for node in self._cluster.nodes]:
             raise NodeError(
-                f"server {name} cannot be deleted or replaced while it is in the config\n  fix: to "
-                f"reinstall it: {commands.ops(f'nodes replace {name}')}\n"
+                f"server {name} cannot be deleted or replaced by Pulumi while it is listed in "
+                "honeydue:cluster.nodes\n"
+                f"  fix: to reinstall it in place: {commands.ops(f'nodes replace {name}')}\n"
                 "       To delete all nodes: docs/book/02-nodes-and-network.md#delete-everything"
             )
         async with self._one_at_a_time:

@@ -113,7 +113,7 @@ class Nodes(pulumi.ComponentResource):
             )
         else:
             created = pulumi.Output.all(ids, args.api, args.pki.agent_key)
-            if outage.is_discarded(state.resources()):
+            if outage.is_rebuild_unfinished(state.resources()):
                 joined = pulumi.Output.all(created, declared.user_data).apply(
                     lambda known: join_cluster.reinstall(hetzner, known[1], *known[0])
                 )

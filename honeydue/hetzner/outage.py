@@ -29,7 +29,7 @@ output when every node has joined the new cluster.
 """
 
 
-def is_discarded(resources: Iterable[state.Entry]) -> bool:
+def is_rebuild_unfinished(resources: Iterable[state.Entry]) -> bool:
     """Return True if Pulumi's state shows that `ops rebuild` is still replacing the cluster.
 
     The existing servers may then hold the old cluster's data, so each must be reinstalled before it
@@ -70,12 +70,13 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
 
     It is required if most control plane nodes are gone, or if an earlier rebuild is unfinished.
     """
-    if is_discarded(state.resources()) and not is_rebuild():
+    if is_rebuild_unfinished(state.resources()) and not is_rebuild():
         raise NodeError("a rebuild of the cluster is unfinished", commands.ops("rebuild"))
     lost = skipped_servers(cluster)
     if 2 * sum(node.name in lost for node in cluster.managers) > len(cluster.managers):
         raise NodeError(
-            f"the cluster has lost its quorum without {', '.join(lost)}", commands.ops("rebuild")
+            f"etcd has lost its quorum, because these servers no longer exist: {', '.join(lost)}",
+            commands.ops("rebuild"),
         )
     for name in lost:
         fix = commands.ops("rebuild")
@@ -91,7 +92,7 @@ def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
     not Ready.
     """
     kubeconfig = state.outputs().get("adminKubeconfig")
-    if is_discarded(state.resources()) or not kubeconfig:  # Every node is new.
+    if is_rebuild_unfinished(state.resources()) or not kubeconfig:  # Every node is new.
         return {*skipped_servers(cluster)}
     records = filter(is_parked, state.of_type(":DnsRecord"))
     parked = {*map(node_of_record, records)} - _without_server(cluster)

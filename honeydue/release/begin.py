@@ -136,7 +136,7 @@ def announce(plan: Plan) -> None:
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
         lines += _checkouts(plan)
-        for one in alerts.undecided(plan.settings.config):
+        for one in alerts.unconfigured_warnings(plan.settings.config):
             pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
     for danger in () if mode.is_set(mode.DANGERS_SHOWN) else dangers(plan):

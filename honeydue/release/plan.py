@@ -237,7 +237,7 @@ class Plan:
         Such a run changed only `resources`, without deploying the whole application. No entry is
         added if no resource and no infrastructure setting changed.
         """
-        paths = [path for path in self.changes if not sides.is_of_a_release(path)]
+        paths = [path for path in self.changes if not sides.is_release_setting(path)]
         if not (paths or resources):
             return self.history
         revision = Revision(

@@ -50,7 +50,7 @@ def checks(declared: Services) -> list[UrlCheck]:
     for route, chain in middlewares.chains(declared).items():
         if _has_a_password(chain) and declared[route.service_name].replicas and route not in routes:
             routes.append(route)
-    return [_check(route, middlewares.passed_by(route, declared)) for route in routes]
+    return [_check(route, middlewares.applying_to(route, declared)) for route in routes]
 
 
 def _own_routes(service: Service, declared: Services) -> list[Route]:

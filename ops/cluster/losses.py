@@ -45,7 +45,7 @@ class Losses:
         project = hetzner.servers()
         servers = _own_servers(stack, project)
         resources = stack.backend.state()["resources"]
-        if not stack.outputs() or outage.is_discarded(resources):
+        if not stack.outputs() or outage.is_rebuild_unfinished(resources):
             return _of_unfinished_cluster(resources, servers)
         cluster = stack.connect()
         managers = cluster.servers.keys()
@@ -87,7 +87,7 @@ def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -
         lost,
         majority_lost=bool(lost),
         keys_missing=not any(entry["type"].startswith(KEYS) for entry in resources),
-        discarded=outage.is_discarded(resources),
+        discarded=outage.is_rebuild_unfinished(resources),
     )
 
 

@@ -18,7 +18,7 @@ from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import HEARTBEAT
 from honeydue.clients.objects import created, is_terminating, name_of, namespace_of
-from honeydue.config.alerts import SAFEGUARDS, is_configured, undecided
+from honeydue.config.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.config.changes import ALERTS, value
 from ops.status.snapshot import Snapshot
 
@@ -31,7 +31,7 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
     Deployed backups are not reported here: ops/vendors/backups.py checks them.
     """
     written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
-    yield from map(Finding.of, undecided(written))
+    yield from map(Finding.of, unconfigured_warnings(written))
     for name, (path, consequence) in SAFEGUARDS.items():
         if not snapshot.state:
             yield Fact(name, "unknown")

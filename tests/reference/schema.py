@@ -98,7 +98,7 @@ def _value(annotation: Any, path: str) -> Schema:
         return _collection(kind, path) | _constraints(metadata)
     scalar = _scalar(kind, metadata) | _constraints(metadata)
     # Infrastructure settings may be encrypted too: see `parsing.encryption_errors`.
-    return scalar if sides.is_of_a_release(path) else _any_of(scalar, _ENCRYPTED)
+    return scalar if sides.is_release_setting(path) else _any_of(scalar, _ENCRYPTED)
 
 
 def _collection(kind: Any, path: str) -> Schema:
