@@ -43,7 +43,10 @@ class OldApplication:
         served = (rule for host in hosts for rule in self.rules_for(host) if rule.service)
         if not (entrance := next(served, None)):
             what = f"no Ingress or IngressRoute in the old cluster serves {' or '.join(hosts)}"
-            raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
+            raise OpsError(
+                what,
+                "check honeydue:dns.zone against the old cluster's hosts: kubectl get ingress -A",
+            )
         self.host, self.namespace = entrance.host, entrance.namespace
         self.unread: list[str] = []
         """The Kubernetes API paths whose list requests failed."""

@@ -38,7 +38,9 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     }
     if not served:
         what = f"no Ingress or IngressRoute of the old cluster has a host in {zone}"
-        raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
+        raise OpsError(
+            what, "check honeydue:dns.zone against the old cluster's hosts: kubectl get ingress -A"
+        )
     host = choose("Which host routes to your main service?", served, f"api.{zone}")
     print(f"\nReading the cluster in {kubeconfig}. This does not affect its traffic.", flush=True)
     old = OldApplication(cluster, [host], tls=settings.origin_has_tls)
@@ -47,7 +49,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     if next(iter(old.importable)) not in sources.by_service:
         what = f"no pod reports a digest for {old.primary.image}, so it may not be in a registry"
         raise OpsError(
-            what, "push it to a registry, let the old cluster pull it, and rerun the command"
+            what, "push the image, redeploy it on the old cluster from the registry, and rerun"
         )
     imported = TakeOver(
         old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name

@@ -69,7 +69,7 @@ class ClusterSide:
                     yield f"the {self.name} cluster: {name} has {ready} of {len(pods)} pods ready"
 
     def working(self) -> set[str]:
-        """Return the worker services that have a pod or an active CronJob in this cluster."""
+        """Return the workers that have a pod or an unsuspended CronJob in this cluster."""
         return {
             service.name
             for name, service in self.workers.items()
@@ -137,7 +137,8 @@ class ClusterSide:
         )
         if remaining := wait_until(pending, seconds):
             what = (
-                f"the {self.name} worker failed to {'start' if running else 'stop'}: {remaining[0]}"
+                f"a worker in the {self.name} cluster failed to "
+                f"{'start' if running else 'stop'}: {remaining[0]}"
             )
             raise OpsError(what, "fix the worker, then rerun the command")
 

@@ -129,8 +129,8 @@ class TakeOver:
         The hashes are saved as `honeydue:inherited`. Config validation skips matching values,
         because the application already ran with them.
 
-        Expected variables that were unset get a hash too, so that they are not reported as missing.
-        This is skipped if part of the main workload's configuration was unreadable.
+        If the main workload's configuration was fully readable, the honeyDue preset's variables
+        that it did not set are recorded too, so that validation does not require them.
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
@@ -327,9 +327,9 @@ class TakeOver:
     def _calls(self, service: str, workload: Workload) -> list[str]:
         """Return the services that this one calls, based on the addresses in its configuration.
 
-        An address may also be hard-coded in the image. So also include the application's main
-        service and the non-worker services that have no public host, unless a NetworkPolicy blocked
-        access to them in the old cluster.
+        Addresses hard-coded in the image cannot be detected. So assume that it also calls the main
+        service and every internal service other than a worker, where the old cluster's
+        NetworkPolicies allowed that.
         """
         named = self._referenced_by(workload)
         calls = [

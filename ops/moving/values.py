@@ -39,7 +39,7 @@ _REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_]\w*\}?|%\{\w+\}"
 
 
 def is_harmless(text: str) -> bool:
-    """Return whether the text is safe to commit in plaintext."""
+    """Return True if nothing in the text looks like a secret, so it can be committed to git."""
     text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
     words = re.findall(r"[^\W_]+", text)
     return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(

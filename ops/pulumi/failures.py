@@ -95,12 +95,12 @@ def explain(stack: str, stderr: str) -> OpsError:
     ):
         if sign in stderr:
             return OpsError(what, fix)
-    message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
+    message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no error message"
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
         what = f"Pulumi's backend is unreachable: {message}"
         return UnreachableError(what, "check your network, then: pulumi whoami --verbose")
     command = commands.pulumi(f"stack --stack {stack}")
-    return OpsError(f"Pulumi failed: {message}", f"try it manually: {command}")
+    return OpsError(f"Pulumi failed: {message}", f"check that Pulumi can read the stack: {command}")
 
 
 def without_marks(message: str) -> str:

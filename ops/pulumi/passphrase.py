@@ -70,7 +70,8 @@ def for_a_new_stack() -> None:
         raise OpsError(
             "the passphrase in your environment is weak: anyone with a copy of this repository "
             "could guess it. It needs at least 20 characters",
-            f"unset {VALUE}; export {FILE}={path}\n  Then rerun to generate a strong one",
+            f"unset {VALUE}; export {FILE}={path}\n"
+            "  Then rerun the command, which will generate a strong passphrase in that file",
         )
     if given() is None:
         file = Path(os.environ.get(FILE) or PASSPHRASE_FILE).expanduser()

@@ -31,9 +31,9 @@ READING_TOKEN: Final = "docker:registryAuth[0].password"
 class StackSettings(SettingsFile):
     """The settings of one stack.
 
-    `checked` validates all settings, as the Pulumi program does. Every other member reads only one
-    setting, so that `init`, `status` and `rollback` work even if others are invalid. Only secrets
-    require the passphrase and the backend. A missing string is returned as "".
+    Only `checked()` validates the whole file. The other methods read just the settings they need,
+    so that an invalid setting elsewhere does not break `ops init`, `status` or `rollback`.
+    Reading a secret requires the passphrase and the backend. An unset string is returned as "".
     """
 
     def checked(self) -> Settings:

@@ -50,10 +50,12 @@ class SettingsFile:
             raise self._missing() from None
         except yaml.YAMLError as error:
             why = " ".join(str(error).split())
-            raise OpsError(f"{self.file.name} is not valid YAML", f"edit it: {why}") from None
+            what = f"{self.file.name} is not valid YAML: {why}"
+            raise OpsError(what, "correct the file's syntax") from None
         config = (content.get("config") or {}) if isinstance(content, dict) else None
         if not isinstance(config, dict):
-            raise OpsError(f"{self.file.name} has no map of settings", "put them under `config:`")
+            what = f"{self.file.name} has no valid `config:` section"
+            raise OpsError(what, "write the settings as `key: value` pairs under `config:`")
         return config
 
     def _missing(self) -> OpsError:
@@ -138,7 +140,9 @@ class SettingsFile:
             new.replace(self.file)
         except OSError as error:
             what = f"{self.file.name} cannot be written, and is unchanged: {error.strerror}"
-            raise OpsError(what, "correct that error, then rerun the command") from None
+            raise OpsError(
+                what, "check disk space and permissions, then rerun the command"
+            ) from None
         finally:
             new.unlink(missing_ok=True)
 
@@ -168,7 +172,7 @@ def _edit(file: Path, path: str, new: Any) -> None:
 
 
 def _quoted(item: Any, depth: int = 0) -> Any:
-    """Quote all strings in a value, or Pulumi would parse the commit 12e4567 as a number."""
+    """Quote all strings for YAML, so that a commit hash like 12e4567 is not read as a number."""
     if isinstance(item, str):
         is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*", item)
         return LiteralScalarString(item) if is_block else DoubleQuotedScalarString(item)

@@ -87,8 +87,9 @@ def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
         git = ("git", "-C", str(rebuild.stack.folder / wanted.checkout))
         if builds.keys() & rebuild.to_build and _fails(*git, "cat-file", "-e", wanted.commit):
             yield OpsError(
-                f"commit {wanted.commit} must be built, but is not in {wanted.checkout}",
-                "fetch or clone it there, or: "
+                f"commit {wanted.commit} must be built, but is not in the checkout "
+                f"{wanted.checkout}",
+                "fetch or clone it there, or use another checkout: "
                 + commands.pulumi(f"config set --path {wanted.setting} FOLDER"),
             )
 
@@ -124,7 +125,7 @@ def build_missing(rebuild: Rebuild) -> Digests:
             with variables(**credentials(settings, builds)), chdir(rebuild.stack.folder):
                 result = build.main(request(settings, builds, digests))
         except build.BuildError as error:
-            raise OpsError(f"no server was changed, because a build failed:\n{error}") from None
+            raise OpsError(f"an image build failed, so no server was changed:\n{error}") from None
         for warning in result.get("warnings", ()):
             say(f"warning: {warning}", "yellow")
         images = result["images"]

@@ -44,8 +44,8 @@ class Options:
 class Rebuild:
     """What `ops rebuild` will do to restore a stack after a disaster.
 
-    `draft` is the same stack as `stack`, but with a temporary settings file that holds the settings
-    to apply. The preflight checks fill in `losses` and the fields declared after it.
+    `stack` reads the operator's settings file, and `draft` a temporary copy with the settings to
+    apply. The preflight checks record their findings here, such as the missing servers.
     """
 
     stack: Stack
@@ -81,7 +81,7 @@ class Rebuild:
 
     @property
     def is_full(self) -> bool:
-        """True if the cluster will be recreated, on all servers."""
+        """True if the whole cluster will be recreated, rather than only its missing nodes."""
         return self.reinstall_all or self.replaces_keys or self.losses.cluster_lost
 
     @property

@@ -90,13 +90,16 @@ def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
     if rebuild.project_is_empty and rebuild.stack.outputs():
         yield Danger(
             "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
-            "project, a second cluster will use your database"
+            "project, the rebuild will create a second cluster that uses the same database"
         )
     resumed = [one for one in history.unfinished[-1:] if one.action == "rebuild"]
     restored = None if rebuild.uses_the_file else release_to_restore(history)
     for release in history.releases_of(resumed):
         if restored and changes.difference(release.settings, restored.settings):
-            yield Danger("the settings of an unfinished `--from-file` rebuild will be reverted")
+            yield Danger(
+                "an earlier `ops rebuild --from-file` did not finish. Without that option, the "
+                "settings that it applied will be reverted"
+            )
 
 
 def _hetzner(rebuild: Rebuild) -> None:
@@ -152,12 +155,13 @@ def check_cluster(rebuild: Rebuild) -> None:
         if losses.off:
             return
         if not rebuild.knows_own_address:
-            fix = f"if this machine has a new address: {commands.ops('allow-ip ADDRESS')}"
+            allow = commands.ops("allow-ip ADDRESS")
+            fix = f"if this machine has a new address, allow it through the firewall: {allow}"
             raise OpsError(error.what, fix) from None
         raise OpsError(
             error.what,
             f"to reinstall every server: {rebuild.command(new_keys=True)}\n"
-            f"       If their location is down, first delete them at {CONSOLE}",
+            f"       If their Hetzner location is down, first delete the servers at {CONSOLE}",
         ) from None
     if not (losses.lost or losses.off):
         refuse_during_maintenance(rebuild.stack)

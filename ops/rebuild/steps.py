@@ -73,7 +73,7 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
                 f"the rebuild cannot start. Failed checks, with fixes above: {', '.join(obstacles)}"
             )
         if options.dry_run:
-            say("No obstacle was found. Nothing was changed.", "green")
+            say("The rebuild can proceed. Nothing was changed.", "green")
             return True
         if not _confirm(plan):
             return False
@@ -130,7 +130,10 @@ def _confirm(plan: Rebuild) -> bool:
         return True
     if not sys.stdin.isatty():
         named = "" if stack.named else f" --stack {stack.name}"
-        what = "servers are reinstalled only when you type the stack's name"
+        what = (
+            "servers are reinstalled only when you type the stack's name to confirm. "
+            "Without a terminal, pass --yes and --stack"
+        )
         raise OpsError(what, plan.command(yes=True) + named)
     return input("To continue, type the stack's name: ").strip() == stack.name
 
@@ -170,7 +173,7 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
 
 
 def _take_dead_nodes_out(plan: Rebuild) -> None:
-    """Take failed nodes out of DNS. This needs no lock, so a stale one cannot delay it."""
+    """Take failed nodes out of DNS, without locking the stack: a stale lock must not delay it."""
     stack = plan.stack
     if Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
@@ -319,7 +322,7 @@ def _apply(plan: Rebuild) -> None:
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")
     if plan.replaces_keys or plan.relocated:
-        say(f"Your kubeconfig has changed. To get it: {commands.make('kubeconfig')}")
+        say(f"Your kubeconfig is out of date. To get the new one: {commands.make('kubeconfig')}")
     if plan.to_order and (plan.options.server_type or plan.options.location):
         say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
 

@@ -55,8 +55,8 @@ def decline(*, dry_run: bool) -> Outcome:
 def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
     """Hold the cluster lock during the block, so that no other `ops` command can deploy.
 
-    `seen` is the release history and drift from when the operator was shown the plan. Raises
-    OpsError if either has changed since.
+    Raises OpsError if the release history or the cluster's drift no longer matches `seen`, the
+    state on which the operator's confirmed plan was based.
     """
     with acquire_lock(stack, title):
         seen.require_unchanged(stack)
@@ -67,7 +67,8 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
         try:
             yield
         except KeyboardInterrupt:
-            say(f"Interrupted. Rerun the command to resume, or: {commands.ops('rollback')}")
+            rollback = commands.ops("rollback")
+            say(f"Interrupted. Rerun the command to resume, or roll back: {rollback}")
             raise
 
 

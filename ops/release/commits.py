@@ -38,7 +38,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 
 def _chosen_commits(checkouts: Sequence[Checkout], wanted: str | None) -> dict[str, str]:
     if wanted and not checkouts:
-        what = f"there is nothing to build from {wanted}: no service is built from that repository"
+        what = f"cannot deploy commit {wanted}: no service is built from the selected repository"
         raise OpsError(what, "rerun without a commit, or specify a service with --service")
     commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
     if checkouts and not wanted:

@@ -23,7 +23,7 @@ _HETZNER: Final = "**hcloud:index/**"
 
 
 def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = False) -> Plan:
-    """Return the plan of a rollback to this revision. Raises OpsError."""
+    """Plan a rollback to the revision `target`. Raises OpsError if it cannot be restored."""
     plan = plan_rollback(stack.name, live.history, target, code_only=code_only)
     return replace(plan, drifts=live.drifts, no_verify=mode.is_set(mode.NO_VERIFY))
 

@@ -120,8 +120,8 @@ def registry_token(stack: Stack, right: Literal["read", "write"]) -> str:
         elif right == "read" and token not in warned and registry.may(credentials, image, "write"):
             warned.add(token)
             raise ValueError(
-                "also has write access. If the registry has no read-only tokens, enter the same "
-                "token again to use it anyway"
+                "should be read-only, but also has write access. If the registry has no "
+                "read-only tokens, enter the same token again to use it anyway"
             )
         return token
 
@@ -196,7 +196,7 @@ def ssh_key(stack: Stack) -> str:
         new = Path.home() / ".ssh" / cluster
         options = ("-q", "-t", "ed25519", "-N", "", "-C", cluster, "-f", str(new))
         processes.run("ssh-keygen", *options, stdin="").check_returncode()
-        print(f"  Your SSH key is already in the Hetzner project, so a new one was created: {new}")
+        print(f"  Created the SSH key {new}: Hetzner already has yours, and rejects duplicates.")
         return check(f"{new}.pub")
     question = "The path of your public SSH key; `ssh-keygen -t ed25519` creates one"
     return ask(question, check, "~/.ssh/id_ed25519.pub")

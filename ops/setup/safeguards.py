@@ -61,9 +61,12 @@ def _send_test_alert(stack: Stack, url: str) -> str:
         if failure := ping(url, True, text) or ping(url, False, text):
             raise ValueError(f"could not be pinged: {failure}")
     print(
-        "  A test alert was sent. The check will stay down until `pulumi up` deploys the "
-        "heartbeat pod that pings it."
+        "  A test alert was sent. Healthchecks will show this check as down until `pulumi up` "
+        "deploys the heartbeat pod that pings it."
     )
     if sys.stdin.isatty() and not confirmed("Did you receive the test alert?", yes=False):
-        raise ValueError("does not reach you. Enable an integration for that check, and retry")
+        raise ValueError(
+            "did not alert you. In Healthchecks, enable an integration such as email for this "
+            "check, and retry"
+        )
     return url

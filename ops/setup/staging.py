@@ -47,14 +47,17 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
     # An unknown secret, such as DATABASE_URL, may give access to production data.
     known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
-        print(f"Not copied from {SECRETS} of production: {', '.join(unknown)}")
+        print(
+            f"Not copied from {SECRETS}, as they may give access to production data: "
+            f"{', '.join(unknown)}"
+        )
     paths = ["honeydue:cloudflareToken", "honeydue:inherited", WRITING_TOKEN, READING_TOKEN]
     paths += [f"{SECRETS}.{name}" for name in sorted(known) if name not in preset.OF_ONE_STACK]
     return {path: str(shared) for path in paths if (shared := value(config, path))}
 
 
 def variables_in(config: Config) -> list[tuple[str, object]]:
-    """Return the path and the value of each variable, argument and file that a pod is given."""
+    """Return the config path and value of every container variable, argument and mounted file."""
     return [(path, holder[key]) for path, holder, key in _given_to_pods(config, "")]
 
 
@@ -135,8 +138,8 @@ def _shorten_hosts(copied: dict[str, Any], declared: Services, suffix: str) -> N
     """Make the host names in a copy of production's config relative to the DNS zone.
 
     For example, `api.example.com` becomes `api`, which a staging stack expands to
-    `api-staging.example.com`. A full name would still refer to production's host. `suffix` is what
-    production appends to its own relative names.
+    `api-staging.example.com`. A full name would still refer to production's host. `suffix` is
+    production's counterpart of `-staging`, and is usually empty.
     """
     dns = copied["honeydue:dns"]
     zone = dns["zone"]

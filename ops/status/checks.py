@@ -45,7 +45,7 @@ _MAX_DRIFTS: Final = 5
 
 
 class Traffic(NamedTuple):
-    """One service's line in the traffic table, which covers the last five minutes."""
+    """One service's requests, errors and latency in the last five minutes, for `ops status`."""
 
     service_name: str
     requests: str
@@ -300,7 +300,7 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
     logged, is_complete = traffic.read(cluster, 5 * 60)
     if not is_complete and any(service.hosts for service in snapshot.services.values()):
-        cause = "Traefik's access log could not be read on every node"
+        cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
     at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
     for name, own in traffic.by_service(logged, snapshot.services).items():

@@ -43,7 +43,7 @@ class Status:
 
     @property
     def verdict(self) -> Literal["healthy", "unhealthy", "unknown"]:
-        """The overall result. `unknown`: no outage was found, but a critical check cannot run."""
+        """The overall health: "unknown" if critical checks were inconclusive but none failed."""
         critical = [finding for finding in self.findings if finding.critical]
         if not all(finding.unknown for finding in critical):
             return "unhealthy"
@@ -63,10 +63,10 @@ def read(stack: Stack) -> Status:
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
     facts += _overview(snapshot)
-    return Status(_product(stack), stack.name, findings, facts, snapshot.url_results, traffic)
+    return Status(_cluster_name(stack), stack.name, findings, facts, snapshot.url_results, traffic)
 
 
-def _product(stack: Stack) -> str:
+def _cluster_name(stack: Stack) -> str:
     """Return the cluster name from the stack file, which is readable without Pulumi's backend."""
     with suppress(OpsError):  # The settings check reports an unreadable file.
         if name := value(stack.settings.written(), "honeydue:cluster.name"):

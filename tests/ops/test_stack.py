@@ -68,7 +68,7 @@ def test_a_full_disk_leaves_the_settings_intact(tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", [b"# caf\xe9\n", b"- a list\n", b"config: text\n"])
 def test_a_file_without_settings_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "Pulumi.prod.yaml").write_bytes(content)
-    with pytest.raises(OpsError, match=r"Pulumi\.prod\.yaml (is not valid|has no map)"):
+    with pytest.raises(OpsError, match=r"Pulumi\.prod\.yaml (is not valid|has no valid `config:`)"):
         Stack("prod", tmp_path).settings.written()
 
 
