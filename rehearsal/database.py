@@ -87,7 +87,7 @@ class Postgres:
 
     def create_database(self, name: str) -> None:
         """Create an empty database owned by the application's role, unless it exists."""
-        if name not in self.ask("SELECT datname FROM pg_database", database="postgres").split():
+        if name not in self.query("SELECT datname FROM pg_database", database="postgres").split():
             self.admin(f"CREATE DATABASE {name} OWNER {NAME}")
 
     def _wait_until_ready(self, process: Supervised) -> None:
@@ -107,12 +107,12 @@ class Postgres:
         assert self._process
         self._process.stop()
 
-    def ask(self, query: str, *, database: str = NAME, user: str = NAME) -> str:
+    def query(self, query: str, *, database: str = NAME, user: str = NAME) -> str:
         command = ("psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align")
         return self._run(*command, f"--username={user}", f"--dbname={database}", "-c", query)
 
     def admin(self, query: str) -> None:
-        self.ask(query, database="postgres", user="postgres")
+        self.query(query, database="postgres", user="postgres")
 
     def _run(self, *command: str) -> str:
         return subprocess.run(

@@ -74,16 +74,16 @@ def serve(home: Home) -> None:
         registry = FakeRegistry(images.fake_registry(home), takes_passwords=is_gitea).wsgi_app
         running.callback(Listener(registry, host, int(port_of_images)).start().stop)
         store = cloudflare.app.store
-        way = Routing(home, port=at.edge, block=at.block, store=store, cluster=cluster)
-        running.callback(way.stop)
+        routing = Routing(home, port=at.edge, block=at.block, store=store, cluster=cluster)
+        running.callback(routing.stop)
         redis = RedisPods(home.nodes / "redis", at.block, cluster)
         running.callback(redis.stop)
         heartbeat.install(home, at.edge, cluster, redis, running)
-        old = OldProduction(home, at.block, store, cluster, way=way, redis=redis)
+        old = OldProduction(home, at.block, store, cluster, way=routing, redis=redis)
         running.callback(old.stop)
         running.callback(_s3_vendor(home, at).stop)
         server = running.enter_context(
-            database.Postgres(home.root / "database", tls=(at.database, way.pair))
+            database.Postgres(home.root / "database", tls=(at.database, routing.pair))
         )
         _declare_old(hetzner, old, server)
         cluster.programs |= database.programs(server, f"http://{at.s3}")

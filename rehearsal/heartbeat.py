@@ -51,10 +51,10 @@ def install(
         path = f"/api/v1/namespaces/{NAME}/serviceaccounts/{NAME}/token"
         api = api_of(datacenter, kubelets)
         token = api.call("POST", path, {"spec": {"expirationSeconds": 30 * 24 * 3600}})
-        authority = api.call("GET", "/api/v1/namespaces/default/configmaps/kube-root-ca.crt")
+        ca_certificate = api.call("GET", "/api/v1/namespaces/default/configmaps/kube-root-ca.crt")
         account = Path(container.paths[_ACCOUNT])
         (account / "token").write_text(token["status"]["token"])
-        (account / "ca.crt").write_text(authority["data"]["ca.crt"])
+        (account / "ca.crt").write_text(ca_certificate["data"]["ca.crt"])
         ports = {443: edge, PORT: int(redis.way(kubelets, "redis.honeydue").rpartition(":")[2])}
         environment = {
             "KUBERNETES_SERVICE_HOST": "10.43.0.1",

@@ -145,7 +145,7 @@ def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
         if (
             node.layout
             and datacenter.kubelets(node) is kubelets
-            and node.answers()
+            and node.is_responding()
             and (api := node.api())
         ):
             return api

@@ -23,7 +23,7 @@ class Progress:
     """Prints progress lines, each prefixed with the elapsed time."""
 
     def __init__(self) -> None:
-        self._began = time.monotonic()
+        self._started_at = time.monotonic()
         self._main_loop = Live(console=Console(stderr=True), transient=True, redirect_stdout=False)
 
     def print(self, text: str) -> None:
@@ -43,7 +43,7 @@ class Progress:
         self._main_loop.stop()
 
     def line(self, text: str) -> str:
-        minutes, seconds = divmod(int(time.monotonic() - self._began), 60)
+        minutes, seconds = divmod(int(time.monotonic() - self._started_at), 60)
         return f"  {minutes}:{seconds:02}  {text}"
 
 

@@ -32,7 +32,7 @@ class LocalRedis:
         options = ["--port", self.port, "--bind", "127.0.0.1", "--requirepass", PASSWORD]
         command = dying_with_parent(["redis-server", *options])
         self._process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL)
-        while self.ask("PING") != "PONG":
+        while self.execute("PING") != "PONG":
             time.sleep(0.05)
         return self
 
@@ -40,6 +40,6 @@ class LocalRedis:
         self._process.kill()
         self._process.wait()
 
-    def ask(self, *words: str) -> str:
+    def execute(self, *words: str) -> str:
         command = [str(self.folder / "redis-cli"), "-a", PASSWORD, *words]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()

@@ -80,14 +80,14 @@ def messages(source: Path) -> Iterator[str]:
 
 @pytest.mark.parametrize("folder", ["ops", "honeydue", "rehearsal"])
 def test_every_command_in_a_message_exists(folder: str) -> None:
-    wrong = [
+    invalid = [
         f"{source.name}: {match[0]}"
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
         for match in re.finditer(r"(python -m )?\bops ([a-z0-9][a-z0-9-]*)", message)
         if match[1] or match[2] not in cli.COMMANDS
     ]
-    assert wrong == []
+    assert invalid == []
 
 
 @EVERY

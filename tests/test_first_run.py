@@ -78,18 +78,18 @@ def test_a_url_is_checked_although_the_resolver_has_cached_a_miss(
     site = Listener(Response()).start()
     with (
         name_server({("zone.test.", "NS"): "ns.test.", ("ns.test.", "A"): "127.0.0.1"}) as caching,
-        name_server({("new.zone.test.", "A"): "127.0.0.1"}) as authority,
+        name_server({("new.zone.test.", "A"): "127.0.0.1"}) as authoritative,
     ):
         local = resolver.make_resolver_at("127.0.0.1", caching.server_address[1])
         monkeypatch.setattr(resolver, "default_resolver", local)
         monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-        look_up = partial(name_servers.authoritative_address, port=authority.server_address[1])
+        look_up = partial(name_servers.authoritative_address, port=authoritative.server_address[1])
         monkeypatch.setattr(name_servers, "authoritative_address", look_up)
         for host, status in (("new.zone.test", 200), ("missing.zone.test", 0)):
             (response,) = urls.check([urls.UrlCheck("web", site.url.replace("127.0.0.1", host))])
             assert response.status == status
         caching.shutdown()
-        authority.shutdown()
+        authoritative.shutdown()
     site.stop()
 
 

@@ -68,7 +68,7 @@ def test_documented_commands_can_be_pasted_into_zsh(page: str) -> None:
 def test_commands_in_messages_can_be_pasted() -> None:
     """A comma after it would belong to its last word, and zsh refuses words in parentheses."""
     command = r"(?m)(?:^ *|: )((?:ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
-    wrong = [
+    violations = [
         f"{source.name}: {match[1]}"
         for folder in ("ops", "honeydue", "rehearsal")
         for source in (ROOT / folder).rglob("*.py")
@@ -76,7 +76,7 @@ def test_commands_in_messages_can_be_pasted() -> None:
         for match in re.finditer(command, message)
         if re.search(r",( |$)| \(", match[1])
     ]
-    assert wrong == []
+    assert violations == []
 
 
 CALLS: Final[dict[str, Callable[[Path], object]]] = {

@@ -38,7 +38,7 @@ class AgentNode(K3sNode):
         self.say(f"K3s's agent is up on {self.address}")
         while True:
             self._pause(HOUSEKEEPING)
-            if not manager.answers():
+            if not manager.is_responding():
                 self._manager = manager = self._find_manager()
                 assert self._kubelet
                 self._kubelet.fail_over_to(replace(self._kubelet.api, host=manager.address))
@@ -53,7 +53,7 @@ class AgentNode(K3sNode):
             for manager in self._managers():
                 if not self.pair("client-kubelet").crt.exists() and manager not in self._peers():
                     continue
-                if manager.answers():
+                if manager.is_responding():
                     return manager
             self.say("waiting for a control plane node to respond")
             self._pause()

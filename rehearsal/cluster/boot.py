@@ -152,8 +152,8 @@ def k3s_config(kind: type[Config], disk: Disk, machine: Machine) -> Config:
             raise BootError(f"{CONFIG}: {name} is {wanted}, but this machine's address is {actual}")
         if isinstance(config, ServerConfig) and wanted not in config.tls_san:
             raise BootError(f"{CONFIG}: tls-san is missing {wanted}, which clients connect to")
-    authority = disk.path(f"{TLS}/server-ca.crt").read_bytes()
-    if hashlib.sha256(authority).hexdigest() not in config.token:
+    ca_certificate = disk.path(f"{TLS}/server-ca.crt").read_bytes()
+    if hashlib.sha256(ca_certificate).hexdigest() not in config.token:
         raise BootError(f"{CONFIG}: the token's hash does not match {TLS}/server-ca.crt")
     if config.protect_kernel_defaults:
         _check_kernel(disk)

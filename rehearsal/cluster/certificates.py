@@ -45,7 +45,7 @@ def sign(
     lifetime: tuple[datetime, datetime],
     uses: Collection[str],
     hosts: Sequence[str] = (),
-    authority: x509.Certificate | None = None,
+    ca_certificate: x509.Certificate | None = None,
 ) -> x509.Certificate:
     """Sign a certificate for `public_key` with `key`. Without a CA it is self-signed.
 
@@ -56,7 +56,7 @@ def sign(
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
-        .issuer_name(authority.subject if authority else subject)
+        .issuer_name(ca_certificate.subject if ca_certificate else subject)
         .public_key(public_key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(lifetime[0])
@@ -71,7 +71,7 @@ def sign(
         builder = builder.add_extension(names, critical=False)
     identifier: x509.ExtensionType = (
         x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
-        if authority
+        if ca_certificate
         else x509.SubjectKeyIdentifier.from_public_key(public_key)
     )
     return builder.add_extension(identifier, critical=False).sign(key, hashes.SHA256())
@@ -90,7 +90,7 @@ def issue(
 
     The key has mode 0600. Every certificate is valid for client authentication.
     """
-    authority = x509.load_pem_x509_certificate(ca.crt.read_bytes())
+    ca_certificate = x509.load_pem_x509_certificate(ca.crt.read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
     subject = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
@@ -100,10 +100,13 @@ def issue(
         load_pem_private_key(ca.key.read_bytes(), None),
         key.public_key(),
         subject=x509.Name(subject),
-        lifetime=(now - timedelta(minutes=5), min(now + LIFETIME, authority.not_valid_after_utc)),
+        lifetime=(
+            now - timedelta(minutes=5),
+            min(now + LIFETIME, ca_certificate.not_valid_after_utc),
+        ),
         uses=[*uses, "server_auth"] if server else uses,
         hosts=hosts,
-        authority=authority,
+        ca_certificate=ca_certificate,
     )
     target.key.parent.mkdir(parents=True, exist_ok=True)
     target.key.touch(mode=0o600)

@@ -114,7 +114,7 @@ class K3sNode:
         context = self._tls.get("api")
         return Api(self.address, API_PORT, context) if context else None
 
-    def answers(self) -> bool:
+    def is_responding(self) -> bool:
         api = self.api()
         return api is not None and api.ready()
 
@@ -362,7 +362,7 @@ class K3sNode:
 
     def _run_api_server(self) -> None:
         process = self._run("kube-apiserver", commands.api_server(self._layout))
-        while not self.answers():
+        while not self.is_responding():
             self.say(process.reason() or "waiting for the API server")
             self._pause()
 

@@ -143,7 +143,7 @@ def refuse_taken(*ports: int) -> None:
         )
 
 
-def answers(host: str, port: int, path: str) -> bool:
+def is_responding(host: str, port: int, path: str) -> bool:
     """Return whether an HTTP GET of the path succeeds."""
     try:
         # Without `verify`, httpx would read all root certificates for each request.
@@ -163,5 +163,5 @@ def _last_log_line(log: Path) -> str:
             lines = file.read().decode(errors="replace").splitlines()
     except OSError:
         return "no log"
-    telling = [line.strip() for line in lines if line.strip()]
-    return telling[-1][:300] if telling else "the log is empty"
+    nonblank = [line.strip() for line in lines if line.strip()]
+    return nonblank[-1][:300] if nonblank else "the log is empty"

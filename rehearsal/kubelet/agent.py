@@ -128,15 +128,15 @@ class Kubelet:
     # --- watching ---
 
     def _main_loop(self) -> None:
-        begun = False
+        has_started = False
         while not self._off.is_set():
             # Powering off the node closes the connection during a read.
             with contextlib.suppress(
                 Unreachable, Refused, OSError, httpx.HTTPError, ValueError, AttributeError
             ):
-                if not begun:
+                if not has_started:
                     self._begin()
-                    begun = True
+                    has_started = True
                 # A new list corrects whatever the last watch has missed.
                 self._watch(self._list())
             self._off.wait(RETRY_SECONDS)

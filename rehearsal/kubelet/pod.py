@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from rehearsal.cluster.clients import Api, Refused, Unreachable, now
-from rehearsal.cluster.processes import answers
+from rehearsal.cluster.processes import is_responding
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
@@ -184,10 +184,10 @@ class Pod:
         """Run the container according to its restart policy and return the final exit code."""
         again = self.pod["spec"].get("restartPolicy", "Always")
         for pause in chain(BACK_OFF, repeat(300)):
-            began = now()
+            started_at = now()
             code = self._run(container, failure)
             ended = {"exitCode": code, "reason": "Error" if code else "Completed"}
-            ended |= {"startedAt": began, "finishedAt": now()}
+            ended |= {"startedAt": started_at, "finishedAt": now()}
             if (message_file := self.folder / container.spec["name"]).is_file():
                 ended["message"] = message_file.read_text()
             # Kubernetes reports a completed init container as ready.
@@ -230,7 +230,7 @@ class Pod:
             at = program.ports[named.get(port, port)]
             self._wait(probe.get("initialDelaySeconds", 0))
         while (code := self._process.poll()) is None:
-            ready = container.ready or "httpGet" not in probe or answers(*at, path)
+            ready = container.ready or "httpGet" not in probe or is_responding(*at, path)
             ready = container.ready or (
                 self._succeeds(probe["exec"], 3) if "exec" in probe else ready
             )

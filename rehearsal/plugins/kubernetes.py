@@ -153,12 +153,12 @@ class KubernetesProvider(Provider):
 
     def _put(self, step: Step) -> Properties:
         """Apply the Kubernetes object, wait until it is ready, and return the live object."""
-        path, live, began = path_of(step.type, id_of(step.new)), None, time.monotonic()
+        path, live, started_at = path_of(step.type, id_of(step.new)), None, time.monotonic()
         while live is None:
             try:
                 live = self._apply(path, step.new)
             except Refused as refusal:  # A newly created CRD briefly returns 404.
-                if refusal.status != 404 or time.monotonic() > began + 30:
+                if refusal.status != 404 or time.monotonic() > started_at + 30:
                     raise
                 time.sleep(POLL_SECONDS)
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)

@@ -64,13 +64,13 @@ class LocallySignedCert(Resource):
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         request = x509.load_pem_x509_csr(step.new["certRequestPem"].encode())
-        authority = x509.load_pem_x509_certificate(step.new["caCertPem"].encode())
+        ca_certificate = x509.load_pem_x509_certificate(step.new["caCertPem"].encode())
         return _signed(
             step.new,
             _key(step.new["caPrivateKeyPem"]),
             request.public_key(),
             subject=request.subject,
-            authority=authority,
+            ca_certificate=ca_certificate,
         )
 
 

@@ -16,7 +16,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from rehearsal.cluster.processes import Supervised, answers, refuse_taken
+from rehearsal.cluster.processes import Supervised, is_responding, refuse_taken
 from rehearsal.home import RehearsalError
 from rehearsal.tools.binaries import REGISTRY
 
@@ -94,7 +94,7 @@ def start(folder: Path, port: int, log: Path) -> Supervised:
         _make_pull_token(folder / "data" / "gitea.db")
         (folder / "made").touch()
     process = Supervised("gitea", [*gitea, "web"], log=log, environment=environment).start()
-    return process.wait_until(lambda: answers("127.0.0.1", port, "/api/healthz"))
+    return process.wait_until(lambda: is_responding("127.0.0.1", port, "/api/healthz"))
 
 
 def _make_pull_token(file: Path) -> None:

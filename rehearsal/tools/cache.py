@@ -44,7 +44,7 @@ class Part:
         return self.folder / "bin"
 
     @property
-    def is_made(self) -> bool:
+    def is_installed(self) -> bool:
         return (self.folder / ".made").exists()
 
     def recipe(self) -> str:
@@ -60,7 +60,7 @@ def make(*parts: Part) -> None:
     """Install the tools that are not yet cached, in parallel so downloads and builds overlap."""
     try:
         with ThreadPoolExecutor(len(parts) or 1) as pool:
-            list(pool.map(_make, [part for part in parts if not part.is_made]))
+            list(pool.map(_make, [part for part in parts if not part.is_installed]))
     except OSError as error:
         fix = NO_SPACE if error.errno == errno.ENOSPC else "correct the error and retry"
         where = error.filename or cache_folder()
@@ -71,7 +71,7 @@ def _make(part: Part) -> None:
     part.folder.parent.mkdir(parents=True, exist_ok=True)
     with part.folder.with_suffix(".lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not part.is_made:
+        if not part.is_installed:
             # Clean up after a killed run. Its downloads and compiled packages are cached elsewhere.
             shutil.rmtree(part.folder, ignore_errors=True)
             part.bin.mkdir(parents=True)
@@ -81,12 +81,12 @@ def _make(part: Part) -> None:
 
 def progress() -> str:
     """Return a line that lists the tools being installed into the cache, with their progress."""
-    making = []
+    installing = []
     for file in sorted(cache_folder().glob("*.lock")):
         with file.open() as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
                 name = file.stem.rpartition("-")[0]
-                making.append(f"{name}: {STEPS[name]}" if name in STEPS else name)
-    return ", ".join(making)
+                installing.append(f"{name}: {STEPS[name]}" if name in STEPS else name)
+    return ", ".join(installing)

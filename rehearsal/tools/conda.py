@@ -40,12 +40,12 @@ class Packages(Part):
         return repr(self) + "".join(self._locked())
 
     @property
-    def is_made(self) -> bool:
+    def is_installed(self) -> bool:
         """Whether the tools are fully installed in the cache and their symlinks still resolve.
 
         Moving or partly deleting the cache breaks the symlinks.
         """
-        return super().is_made and all((self.bin / name).exists() for name in self.programs)
+        return super().is_installed and all((self.bin / name).exists() for name in self.programs)
 
     def fill(self) -> None:
         unreachable = next(filterfalse(Download.is_reachable, self.releases), None)

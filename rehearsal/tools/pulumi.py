@@ -88,7 +88,7 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
             subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)
     plugin = _plugin(home, "kubernetes")
     is_downloaded = plugin.exists() and not plugin.with_name(BUILT_FROM).exists()
-    if not is_downloaded and (build or KUBERNETES_PLUGIN.is_made):
+    if not is_downloaded and (build or KUBERNETES_PLUGIN.is_installed):
         make(KUBERNETES_PLUGIN)
         requirements = (KUBERNETES_PLUGIN.wrapper / "go.mod").read_text()
         (version,) = re.findall(rf"{PLUGIN_MODULE} (\S+)", requirements)

@@ -55,7 +55,7 @@ ARGUMENTS: Final = (
 """The Traefik arguments that result from the Helm chart's default values."""
 
 
-class WrongValue(ValueError):  # noqa: N818 - named after the cause
+class InvalidValue(ValueError):  # noqa: N818 - named after the cause
     """A chart value is invalid or unsupported."""
 
 
@@ -74,7 +74,7 @@ class _Values:
 
     def refuse_the_rest(self) -> None:
         if left := ", ".join(_leaves(self._left)):
-            raise WrongValue(f"Traefik's chart {VERSION} does not support the values {left}")
+            raise InvalidValue(f"Traefik's chart {VERSION} does not support the values {left}")
 
 
 def _leaves(values: Mapping[str, Any], above: str = "") -> Iterator[str]:
@@ -88,12 +88,12 @@ def _leaves(values: Mapping[str, Any], above: str = "") -> Iterator[str]:
 def render(values: Mapping[str, Any]) -> dict[str, Object]:
     """Render Traefik's Helm values to Kubernetes objects, keyed by API path.
 
-    Raises WrongValue if a value is invalid or unsupported.
+    Raises InvalidValue if a value is invalid or unsupported.
     """
     left = _Values(values)
     for path, needed in NEEDED.items():
         if (given := left.take(path)) != needed:
-            raise WrongValue(f"{path} is {given}: a rehearsal's Traefik needs {needed}")
+            raise InvalidValue(f"{path} is {given}: a rehearsal's Traefik needs {needed}")
     core = f"/api/v1/namespaces/{NAMESPACE}"
     volumes = left.take("volumes", [])
     options: dict[str, Object] = {
@@ -130,7 +130,7 @@ def _arguments(left: _Values) -> Iterator[str]:
 def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
     labels = {"app.kubernetes.io/name": "traefik", "app.kubernetes.io/instance": "traefik"}
     if any(volume["type"] != "configMap" for volume in volumes):
-        raise WrongValue("a rehearsal's Traefik mounts only volumes of the type configMap")
+        raise InvalidValue("a rehearsal's Traefik mounts only volumes of the type configMap")
     container = {
         "name": "traefik",
         "image": f"{IMAGE}:{TRAEFIK_VERSION}",
@@ -183,7 +183,7 @@ def main() -> int:
         objects = render(yaml.safe_load(os.environ["VALUES"]))
         for path, wanted in objects.items():
             api.apply(path, wanted)
-    except (WrongValue, Refused) as error:
+    except (InvalidValue, Refused) as error:
         print(f"Error: UPGRADE FAILED: {error}")
         if os.environ["FAILURE_POLICY"] == "reinstall":
             api.delete(DAEMON_SET)

@@ -53,13 +53,13 @@ class ErrorPage(Exception):  # noqa: N818 - represents an HTTP response
 class Site:
     """The settings with which the fake Cloudflare proxy connects to one host name's origins.
 
-    `authorities` holds the CAs (PEM) trusted for the origin. `sends_client_cert` is whether
+    `ca_bundle` holds the CAs (PEM) trusted for the origin. `sends_client_cert` is whether
     Authenticated Origin Pulls (mTLS) is enabled.
     """
 
     origins: tuple[str, ...]
     ssl: str
-    authorities: str
+    ca_bundle: str
     sends_client_cert: bool
 
 
@@ -89,7 +89,7 @@ def find(state: State, host: str) -> Site:
     return Site(
         origins=origins,
         ssl=settings.get("ssl", {}).get("value", "full"),
-        authorities="".join(a["certificate"] for a in state["authorities"].values()),
+        ca_bundle="".join(a["certificate"] for a in state["authorities"].values()),
         sends_client_cert=settings.get("tls_client_auth", {}).get("value") == "on",
     )
 
@@ -148,7 +148,7 @@ class CloudflareProxy:
         }
         secure = site.ssl in ("full", "strict")  # Other modes use HTTP on port 80.
         pool = (
-            self._pool(host, site.ssl, site.authorities, site.sends_client_cert)
+            self._pool(host, site.ssl, site.ca_bundle, site.sends_client_cert)
             if secure
             else self._pool()
         )
@@ -175,7 +175,7 @@ class CloudflareProxy:
         self,
         _host: str = "",
         mode: str = "",
-        authorities: str = "",
+        ca_bundle: str = "",
         sends_client_cert: bool = False,
     ) -> httpcore.ConnectionPool:
         """Create a pool of connections to origin servers for the Cloudflare SSL mode `mode`.
@@ -187,8 +187,8 @@ class CloudflareProxy:
         if mode != "strict":
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
-        elif authorities:
-            context.load_verify_locations(cadata=authorities)
+        elif ca_bundle:
+            context.load_verify_locations(cadata=ca_bundle)
         if sends_client_cert:
             context.load_cert_chain(self._pair.crt, self._pair.key)
         return httpcore.ConnectionPool(

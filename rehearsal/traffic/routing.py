@@ -84,7 +84,7 @@ class Routing:
         return next(
             node
             for node in self._cluster.nodes()
-            if node.layout and self._cluster.kubelets(node) is kubelets and node.answers()
+            if node.layout and self._cluster.kubelets(node) is kubelets and node.is_responding()
         )
 
     def _chart_job(self, _: Container, kubelets: Kubelets) -> Program:
@@ -134,15 +134,15 @@ def edge_pair(home: Home, zones: Iterable[str], address: str) -> Pair:
     """
     folder = home.edge_ca.parent
     folder.mkdir(parents=True, exist_ok=True)
-    authority = Pair(home.edge_ca, folder / "ca.key")
-    if not authority.key.is_file() or not authority.crt.is_file():
+    ca_pair = Pair(home.edge_ca, folder / "ca.key")
+    if not ca_pair.key.is_file() or not ca_pair.crt.is_file():
         certificate, key = self_signed("Rehearsal's edge", ca=True)
-        authority.key.touch(mode=0o600)
-        authority.key.write_bytes(key)
-        authority.crt.write_bytes(certificate)
+        ca_pair.key.touch(mode=0o600)
+        ca_pair.key.write_bytes(key)
+        ca_pair.crt.write_bytes(certificate)
     hosts = [host for zone in zones for host in (zone, f"*.{zone}")]
     target = Pair(folder / "edge.crt", folder / "edge.key")
-    return issue(authority, target, name="edge", hosts=[*hosts, address], server=True)
+    return issue(ca_pair, target, name="edge", hosts=[*hosts, address], server=True)
 
 
 def listening(

@@ -34,7 +34,7 @@ from tests.production.user import User
 ROUNDS: Final = 3
 PREVIEW: Final = ("pulumi", "preview", "--expect-no-changes")
 # Kubernetes admits images by their digest only.
-BY_HAND: Final = """\
+MANUAL_DEPLOY: Final = """\
 cd {app}
 tag={image}:$(git rev-parse --short=7 HEAD)
 export BUILDX_BUILDER=honeydue-builder DOCKER_AUTH_CONFIG={login}
@@ -70,9 +70,9 @@ Both sides build and push the image, and both wait for the pods.
 
 
 def seconds(operator: Operator, *command: str) -> float:
-    began = time.monotonic()
+    started_at = time.monotonic()
     operator.must(*command)
-    return time.monotonic() - began
+    return time.monotonic() - started_at
 
 
 def preview_against_empty(operator: Operator, folder: Path) -> float:
@@ -130,9 +130,11 @@ def more_nodes_against_three(operator: Operator) -> float:
 def thirty_services_against_three(operator: Operator) -> float:
     before = operator.settings()["honeydue:services"]
     three = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
-    row = {"image": f"service@sha256:{'0' * 64}", "port": 80, "cpu": "10m", "memory": "64Mi"}
-    rows = {f"service-{n}": row | {"hosts": [] if n % 3 else [f"service-{n}"]} for n in range(27)}
-    operator.edit("honeydue:services", lambda _: before | rows)
+    definition = {"image": f"service@sha256:{'0' * 64}", "port": 80, "cpu": "10m", "memory": "64Mi"}
+    services = {
+        f"service-{n}": definition | {"hosts": [] if n % 3 else [f"service-{n}"]} for n in range(27)
+    }
+    operator.edit("honeydue:services", lambda _: before | services)
     operator.up()
     thirty = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
     operator.edit("honeydue:services", lambda _: before)
@@ -140,15 +142,15 @@ def thirty_services_against_three(operator: Operator) -> float:
     return thirty / three
 
 
-def rollback_against_by_hand(operator: Operator) -> float:
+def rollback_against_manual(operator: Operator) -> float:
     """Compare `ops rollback` with `kubectl rollout undo`, each until all pods are available."""
     kubectl, ratios = "kubectl -n honeydue rollout", []
-    by_hand = f"{kubectl} undo deployment/api; {kubectl} status deployment/api"
+    manual = f"{kubectl} undo deployment/api; {kubectl} status deployment/api"
     for _ in range(ROUNDS):
         change_the_api(operator)
         operator.must(*OPS, "deploy", "--yes", "--no-verify")
-        undo = seconds(operator, "sh", "-ec", by_hand)
-        operator.must("sh", "-ec", by_hand)  # A second undo restores the new release.
+        undo = seconds(operator, "sh", "-ec", manual)
+        operator.must("sh", "-ec", manual)  # A second undo restores the new release.
         ratios.append(seconds(operator, *OPS, "rollback", "--yes", "--no-verify") / undo)
     return median(ratios)
 
@@ -159,7 +161,7 @@ def change_the_api(operator: Operator) -> None:
     images.commit(Home(operator.home), "Another release")
 
 
-def deploy_against_by_hand(operator: Operator) -> float:
+def deploy_against_manual(operator: Operator) -> float:
     app = images.app_folder(Home(operator.home))
 
     def release(*command: str) -> float:
@@ -170,10 +172,12 @@ def deploy_against_by_hand(operator: Operator) -> float:
     image = templates(operator)["api"]["spec"]["containers"][0]["image"].partition("@")[0]
     password = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
     credentials = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
-    script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(credentials))
-    by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
+    script = MANUAL_DEPLOY.format(
+        app=shlex.quote(str(app)), image=image, login=shlex.quote(credentials)
+    )
+    manual = median(release("sh", "-ec", script) for _ in range(ROUNDS))
     operator.must(*OPS, "repair", "--yes")
-    return by_ops / by_hand
+    return by_ops / manual
 
 
 def verified_against_unverified(operator: Operator) -> float:
@@ -195,11 +199,11 @@ def measure(operator: Operator, folder: Path) -> str:
     rehearsed = operator.rehearsal("--images")
     assert rehearsed.code == 0, rehearsed.text
     measurements: dict[str, Callable[[Operator], float]] = {
-        "rollback": rollback_against_by_hand,
+        "rollback": rollback_against_manual,
         "version_2": partial(preview_against_version_2, folder=folder / "old"),
         "preview": partial(preview_against_empty, folder=folder / "empty"),
         "history": long_history_against_short,
-        "deploy": deploy_against_by_hand,
+        "deploy": deploy_against_manual,
         "verified": verified_against_unverified,
         "services": thirty_services_against_three,
         "nodes": more_nodes_against_three,

@@ -61,7 +61,7 @@ def drill(home: Home) -> int:
     """Run the drill in a running rehearsal, and return the exit code."""
     os.environ.update(variables(home))
     before, server = objects(), Postgres(home.root / "database")
-    server.ask(f"DROP TABLE IF EXISTS drill; CREATE TABLE drill AS {ROWS}")
+    server.query(f"DROP TABLE IF EXISTS drill; CREATE TABLE drill AS {ROWS}")
     with tempfile.TemporaryDirectory() as folder:
         clone = Path(folder) / "honeydue"
         subprocess.run(["git", "clone", "--quiet", REPOSITORY, clone], check=True)
@@ -71,7 +71,7 @@ def drill(home: Home) -> int:
         ops(clone, "deploy", release(home), "--yes")
         ops(clone, "database", "backup")
         lose_everything(home, server)
-        began = time.monotonic()
+        started_at = time.monotonic()
         subprocess.run(["pulumi", "stack", "init", STACK], cwd=clone, check=True)
         output = ops(clone, "rebuild", "--yes", "--stack", STACK)
         phases = [(at, phase[1]) for at, line in output if (phase := PHASE.fullmatch(line))]
@@ -81,14 +81,14 @@ def drill(home: Home) -> int:
         subprocess.run(switch, cwd=clone, check=True)
         subprocess.run([*up, "--yes"], cwd=clone, check=True)
         phases.append((time.monotonic(), "the restored database is in use"))
-    put_back(server)
+    adopt_restored_database(server)
     if missing := before - objects():
         print("error: objects not restored:", *sorted(missing), sep="\n  ", file=sys.stderr)
         return 1
     text = TEXT.format(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
         cores=os.cpu_count(),
-        phases="\n".join(f"| {clock(at - began)} | {phase} |" for at, phase in phases),
+        phases="\n".join(f"| {clock(at - started_at)} | {phase} |" for at, phase in phases),
         sold_out=sold_out_day(home),
         objects=len(before),
     )
@@ -103,7 +103,7 @@ def sold_out_day(home: Home) -> str:
     original, hetzner = file.read_text(), place(home).hcloud
     control(hetzner, "PUT", "/sold-out/cx33/all")
     lose(home, "server", "honeydue-2")
-    began = time.monotonic()
+    started_at = time.monotonic()
     blocked = ops(REPOSITORY, "rebuild", "--yes", code=4)
     out_of_dns = next(at for at, line in blocked if "no longer sends users" in line)
     fix = next(line for _, line in blocked if "--server-type" in line)
@@ -113,8 +113,8 @@ def sold_out_day(home: Home) -> str:
     file.write_text(original)
     ops(REPOSITORY, "rebuild", "--yes")
     return (
-        f"| {clock(out_of_dns - began)} | the dead node is out of DNS |\n"
-        f"| {clock(replaced - began)} | its replacement serves users |"
+        f"| {clock(out_of_dns - started_at)} | the dead node is out of DNS |\n"
+        f"| {clock(replaced - started_at)} | its replacement serves users |"
     )
 
 
@@ -125,9 +125,9 @@ def lose_everything(home: Home, server: Postgres) -> None:
     server.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
 
 
-def put_back(server: Postgres) -> None:
+def adopt_restored_database(server: Postgres) -> None:
     """Verify the restored database, and rename it to match this repository's stack config."""
-    assert server.ask("SELECT count(*) FROM drill", database="restored") == "100000"
+    assert server.query("SELECT count(*) FROM drill", database="restored") == "100000"
     server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")
     server.admin(f"ALTER DATABASE restored RENAME TO {NAME}")
     subprocess.run(["pulumi", "up", "--yes", "--skip-preview"], cwd=REPOSITORY, check=True)

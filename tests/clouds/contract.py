@@ -19,18 +19,18 @@ class Contract:
         self._operations, self._shapes = written["operations"], written["shapes"]
         self.unused = set(self._operations)
         self.faults: set[str] = set()
-        self._root, self._answer = app.root, app.respond
+        self._root, self._original_respond = app.root, app.respond
         app.respond = self._checked  # type: ignore[method-assign]
 
     def _checked(self, call: Call) -> Reply:
         if not call.path.startswith(self._root):
-            return self._answer(call)
+            return self._original_respond(call)
         path = re.sub(r"(?<=/)[0-9a-f-]+(?=/|$)|(?<=settings/)\w+", "{id}", call.path)
         name = f"{call.method} {path.removeprefix(self._root)}"
         operation, body = self._operations.get(name, {}), json.loads(call.get_data() or "{}")
         sent = operation.get("sent", "")
-        faults = [*self._taken_though_wrong(call, body, sent)] if sent else []
-        reply = self._answer(call)
+        faults = [*self._accepted_though_invalid(call, body, sent)] if sent else []
+        reply = self._original_respond(call)
         faults += self._compare(body, sent, "sent")
         if reply.status_code in operation:
             faults += self._compare(
@@ -53,13 +53,15 @@ class Contract:
                 elif inner and item.get(name) is not None:
                     yield from self._compare(item[name], self._shapes[inner], f"{where}.{name}")
 
-    def _taken_though_wrong(self, call: Call, body: dict[str, Any], sent: str) -> Iterator[str]:
+    def _accepted_though_invalid(
+        self, call: Call, body: dict[str, Any], sent: str
+    ) -> Iterator[str]:
         """Retry the request with an unknown field, and without each required field."""
-        wrong = {"an invented field": body | {"colour": "red"}}
+        invalid = {"an invented field": body | {"colour": "red"}}
         for name in (field.partition("=")[0] for field in sent.split() if "?" not in field):
-            wrong[f"no {name}"] = {key: body[key] for key in body if key != name}
+            invalid[f"no {name}"] = {key: body[key] for key in body if key != name}
         credentials = {"Authorization": call.headers["Authorization"]}
-        for what, other in wrong.items():
+        for what, other in invalid.items():
             trial = Call(
                 Call.from_values(
                     call.path, method=call.method, headers=credentials, json=other
@@ -67,7 +69,7 @@ class Contract:
             )
             trial.now, trial.effects = call.now, []
             try:
-                self._answer(trial)
+                self._original_respond(trial)
             except Refusal:
                 continue
             yield f"it takes {what}"

@@ -36,24 +36,24 @@ class Fault:
 RATE_LIMIT = Fault("status", status=429, code="rate_limit_exceeded")
 
 
-def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: None) -> None:
-    """Add faults to the app. `silence` runs before a connection is dropped."""
-    answer, left = app.respond, iter(range(fault.times))
+def inject(app: RestApi, fault: Fault, before_drop: Callable[[], None] = lambda: None) -> None:
+    """Add faults to the app. `before_drop` runs before a connection is dropped."""
+    original_respond, left = app.respond, iter(range(fault.times))
 
     def faulty(call: Call) -> Reply:
-        is_met = (
+        is_triggered = (
             call.path.startswith(app.root)
             and fnmatchcase(call.method, fault.method)
             and fnmatchcase(call.path.removeprefix(app.root), fault.path)
             and next(left, None) is not None
         )
-        if not is_met:
-            return answer(call)
+        if not is_triggered:
+            return original_respond(call)
         if fault.kind == "status":
             raise Refusal(fault.status, fault.code, "injected by a test")
         if fault.kind == "drop_after_change":
-            answer(call)
-        silence()
+            original_respond(call)
+        before_drop()
         connection: socket.socket = call.environ["werkzeug.socket"]
         # Reset on close, or a client that is still sending would wait for its timeout.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

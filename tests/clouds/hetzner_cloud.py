@@ -30,10 +30,10 @@ class Running:
     def endpoint(self) -> str:
         return f"{self.url}/v1"
 
-    def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
+    def request(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
         """Send a raw authenticated request as hcloud-go does, and return (status, JSON)."""
-        answer = self.session.request(method, self.endpoint + path, json=body, timeout=60)
-        return answer.status_code, answer.json() if answer.content else {}
+        response = self.session.request(method, self.endpoint + path, json=body, timeout=60)
+        return response.status_code, response.json() if response.content else {}
 
     def operate(self, method: str, path: str, body: Any = None) -> None:
         """Call the fake's operator API, and raise if the call fails."""

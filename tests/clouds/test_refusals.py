@@ -104,7 +104,7 @@ def test_hetzner_client_explains_each_documented_refusal(
 
 @pytest.fixture
 def server(hetzner: Running) -> Server:
-    hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})
+    hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})
     return Hetzner(TOKEN).servers()["honeydue-1"]
 
 
@@ -174,7 +174,7 @@ def test_reinstall_powers_the_server_on(server: Server) -> None:
 
 
 def test_protected_primary_ip_can_be_renamed_and_deleted(hetzner: Running) -> None:
-    hetzner.ask("POST", "/primary_ips", {"name": "old", "type": "ipv4", "location": "nbg1"})
+    hetzner.request("POST", "/primary_ips", {"name": "old", "type": "ipv4", "location": "nbg1"})
     client = Hetzner(TOKEN)
     address = client.primary_ips()["old"]
     client.protect(address, on=True)
@@ -188,7 +188,7 @@ def test_protected_primary_ip_can_be_renamed_and_deleted(hetzner: Running) -> No
 def test_existing_firewall_rules_survive_a_round_trip(hetzner: Running) -> None:
     ping = FirewallRule("in", "icmp", ["0.0.0.0/0"], description="ping")
     api = FirewallRule("in", "tcp", ["192.0.2.1/32"], port="6443")
-    hetzner.ask("POST", "/firewalls", {"name": "honeydue", "rules": [ping.to_payload()]})
+    hetzner.request("POST", "/firewalls", {"name": "honeydue", "rules": [ping.to_payload()]})
     client = Hetzner(TOKEN)
     firewall = filled(client.firewall("honeydue"))
     client.set_rules(firewall, [*filled(firewall.rules), api])
@@ -198,7 +198,7 @@ def test_existing_firewall_rules_survive_a_round_trip(hetzner: Running) -> None:
 def test_vendor_clients_read_all_pages_of_a_list(hetzner: Running) -> None:
     for number in range(51):
         address = {"name": f"ip-{number}", "type": "ipv6", "location": "nbg1"}
-        hetzner.ask("POST", "/primary_ips", address)
+        hetzner.request("POST", "/primary_ips", address)
     assert len(Hetzner(TOKEN).primary_ips()) == 51
 
 
@@ -266,12 +266,13 @@ def test_cloudflare_client_explains_each_documented_refusal(
 
 
 @pytest.mark.parametrize(
-    "answer", [Response("", 403, {"cf-mitigated": "challenge"}), Response("error code: 1010", 403)]
+    "response",
+    [Response("", 403, {"cf-mitigated": "challenge"}), Response("error code: 1010", 403)],
 )
 def test_cloudflare_block_is_not_blamed_on_the_application_or_the_registry(
-    answer: Response, monkeypatch: pytest.MonkeyPatch
+    response: Response, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url = Listener(Request.application(lambda _: answer)).start().url
+    url = Listener(Request.application(lambda _: response)).start().url
     (api,) = urls.check([urls.UrlCheck("api", url)])
     assert (api.error, "Cloudflare" in api.blocked) == ("", True)
     monkeypatch.setenv("HONEYDUE_REGISTRY", url)
@@ -286,11 +287,11 @@ def test_cloudflare_access_page_is_not_taken_for_the_admin_panel() -> None:
 def test_credentials_of_the_shell_are_never_sent(monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[str] = []
 
-    def answer(request: Request) -> Response:
+    def respond(request: Request) -> Response:
         sent.append(str(request.headers))
         return Response('{"result": []}', content_type="application/json")
 
-    monkeypatch.setenv("CLOUDFLARE_BASE_URL", Listener(Request.application(answer)).start().url)
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", Listener(Request.application(respond)).start().url)
     for name in (*OTHER_CREDENTIALS, "RESTIC_PASSWORD_COMMAND", "TRIVY_PASSWORD"):
         monkeypatch.setenv(name, "of-the-shell")
     Cloudflare("our-token").zones()

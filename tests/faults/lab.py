@@ -48,29 +48,29 @@ class Failure:
     """A failure to inject once for each kind of step.
 
     `fault` is injected into a write request to a vendor. With `kill`, Pulumi is killed while that
-    request is pending. With `word`, Pulumi is killed when it prints a status with that suffix:
+    request is pending. With `status_suffix`, Pulumi is killed when it prints a status ending in
     "ing" (creating, deleting) or "ed" (created, deleted).
     """
 
     name: str
     fault: Fault | None = None
     kill: bool = False
-    word: str = ""
+    status_suffix: str = ""
 
     @property
     def kills(self) -> bool:
-        return self.kill or bool(self.word)
+        return self.kill or bool(self.status_suffix)
 
 
 FAILURES: Final = (
     Failure("killed before the vendor's change", Fault("drop_before_change"), kill=True),
     Failure("killed after the vendor's change", Fault("drop_after_change"), kill=True),
-    Failure("killed when a step begins", word="ing"),
-    Failure("killed when a step has ended", word="ed"),
-    Failure("the answer is lost after the change", Fault("drop_after_change")),
-    Failure("the connection breaks before the change", Fault("drop_before_change")),
-    Failure("the vendor answers 503", Fault("status", status=503)),
-    Failure("the vendor answers 429", RATE_LIMIT),
+    Failure("killed when a step starts", status_suffix="ing"),
+    Failure("killed when a step finishes", status_suffix="ed"),
+    Failure("the response is lost after the change", Fault("drop_after_change")),
+    Failure("the connection drops before the change", Fault("drop_before_change")),
+    Failure("the vendor responds with 503", Fault("status", status=503)),
+    Failure("the vendor responds with 429", RATE_LIMIT),
 )
 
 
@@ -80,7 +80,7 @@ class Lab:
         self.hit: list[str] = []
         """The kinds of steps where the failure was already injected, such as `POST /servers`."""
         self._failure: Failure | None = None
-        self._met = False
+        self._injected = False
         self._pulumi: subprocess.Popen[str] | None = None
         self._only: tuple[str, ...] = ()
         _make_program(self.program)
@@ -92,29 +92,29 @@ class Lab:
     # The vendors
 
     def _injecting_the_failure(self, app: RestApi) -> Any:
-        def answer(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        def respond(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
             failure, method = self._failure, environ["REQUEST_METHOD"]
             if failure and failure.fault and method != "GET":
                 path = re.sub(r"^/v1|^/client/v4|(?<=/)[0-9a-f]{6,}", "", environ["PATH_INFO"])
                 if self._is_new(f"{method} {path}"):
-                    inject(app, failure.fault, self._silence)
+                    inject(app, failure.fault, self._kill_if_required)
             return app.wsgi_app(environ, start_response)
 
-        return answer
+        return respond
 
     def _is_new(self, step: str) -> bool:
         """Return whether to inject the failure at this step. A run can be killed only once."""
         if (
-            (self._met and self._failure and self._failure.kills)
+            (self._injected and self._failure and self._failure.kills)
             or step in self.hit
             or step not in (self._only or [step])
         ):
             return False
-        self._met = True
+        self._injected = True
         self.hit.append(step)
         return True
 
-    def _silence(self) -> None:
+    def _kill_if_required(self) -> None:
         """Kill Pulumi, if the failure requires it, before the vendor closes the connection."""
         if self._failure and self._failure.kill and self._pulumi:
             _kill(self._pulumi)
@@ -168,14 +168,18 @@ class Lab:
             self._pulumi, output = process, ""
             for line in process.stdout:
                 output += line
-                word = self._failure.word if self._failure else ""
-                step = re.search(rf"(\w+:\w+:\w+) \S+ (\w+{word}) ", line) if word else None
+                status_suffix = self._failure.status_suffix if self._failure else ""
+                step = (
+                    re.search(rf"(\w+:\w+:\w+) \S+ (\w+{status_suffix}) ", line)
+                    if status_suffix
+                    else None
+                )
                 if step and self._is_new(f"{step[1]} {step[2]}"):
                     _kill(process)
         return process.returncode, output
 
     def up(self, failure: Failure | None = None) -> tuple[int, str]:
-        self._failure, self._met = failure, False
+        self._failure, self._injected = failure, False
         try:
             return self.pulumi("up", "--yes", "--skip-preview", f"--stack={STACK}")
         finally:
@@ -189,12 +193,12 @@ class Lab:
         self.hit, self._only = [], only
         while True:
             code, output = self.up(failure)
-            if not self._met:
+            if not self._injected:
                 assert code == 0, output
                 break
             self.pulumi("cancel", "--yes", STACK)  # a killed run leaves its lock
             complete_state(self.stack)
-            assert not (wrong := self.differences()), f"{self.hit[-1]}: {wrong}"
+            assert not (differences := self.differences()), f"{self.hit[-1]}: {differences}"
         assert not self.planned()
         assert not self.differences()
 

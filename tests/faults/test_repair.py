@@ -16,7 +16,7 @@ from tests.faults.lab import FAILURES, Lab
 
 pytestmark = pytest.mark.long
 
-KILLED, LOST_ANSWER = FAILURES[1], FAILURES[4]
+KILLED, LOST_RESPONSE = FAILURES[1], FAILURES[4]
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +47,7 @@ def test_repair_does_not_adopt_a_foreign_resource_with_the_same_name(lab: Lab) -
 
 def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
     zone = "POST /zones//"
-    lab.up_through(LOST_ANSWER, only=("POST /networks", f"{zone}rulesets", "POST /certificates"))
+    lab.up_through(LOST_RESPONSE, only=("POST /networks", f"{zone}rulesets", "POST /certificates"))
     assert len(lab.hit) == 3
     lab.lose_a_node()
     lab.up_through(KILLED, only=("POST /servers",))

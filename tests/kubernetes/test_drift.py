@@ -75,7 +75,7 @@ def patch(what: str, change: object) -> str:
 
 
 SIDECAR = {"spec": {"template": {"spec": {"containers": [{"name": "debug", "image": "busybox"}]}}}}
-BY_HAND = {
+MANUAL_CHANGES = {
     "kubectl set env deploy/api DEBUG=hunter2": "api",
     "kubectl set image deploy/worker worker=another": "worker",
     "kubectl set resources deploy/admin --limits=cpu=2": "admin",
@@ -98,7 +98,7 @@ BY_HAND = {
 
 def test_manual_changes_are_reported_without_values_and_reverted(production: Production) -> None:
     assert production.drifts() == []
-    for line, name in BY_HAND.items():
+    for line, name in MANUAL_CHANGES.items():
         production.shell(line)
         (difference,) = production.drifts()
         assert difference.name == name, line

@@ -37,10 +37,10 @@ pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 PAGE: Final = Path(__file__).parents[2] / "docs/book/15-metrics-and-logs.md"
 BOOK: Final = sample.both(
     *(
-        sample.row(name, **fields)
+        sample.with_service(name, **fields)
         for block in re.findall(r"(?s)```yaml\n(.*?)```", PAGE.read_text())
-        for table in yaml.safe_load(block.replace("sha256:…", sample.DIGEST)).values()
-        for name, fields in table.items()
+        for services in yaml.safe_load(block.replace("sha256:…", sample.DIGEST)).values()
+        for name, fields in services.items()
     ),
     sample.config("secrets.METRICS_TOKEN", "canary-metrics"),
     sample.config("secrets.LOGS_TOKEN", "canary-logs"),
@@ -71,26 +71,26 @@ def api(kubeconfig: str) -> Api:
     return api
 
 
-def pod_of(row: str, name: str) -> Object:
+def pod_of(service: str, name: str) -> Object:
     """Build a pod that is never scheduled, so that the test controls its status."""
-    template = workloads(BOOK)[row].inputs["spec"]["template"]
+    template = workloads(BOOK)[service].inputs["spec"]["template"]
     metadata = template["metadata"] | {"name": name, "namespace": NAMESPACE}
     spec = json.loads(json.dumps(template["spec"])) | {"schedulerName": "nobody"}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-@pytest.mark.parametrize("row", ["metrics", "logs"])
-def test_the_service_can_reach_the_api_server_and_its_vendor(row: str) -> None:
-    assert reaches(row, NODE, 6443, BOOK)
-    assert reaches(row, "kube-dns", 53, BOOK)
-    assert reaches(row, APPLE, 443, BOOK)
-    assert reaches(row, "api", 8000, BOOK) == (row == "metrics")
+@pytest.mark.parametrize("service", ["metrics", "logs"])
+def test_the_service_can_reach_the_api_server_and_its_vendor(service: str) -> None:
+    assert reaches(service, NODE, 6443, BOOK)
+    assert reaches(service, "kube-dns", 53, BOOK)
+    assert reaches(service, APPLE, 443, BOOK)
+    assert reaches(service, "api", 8000, BOOK) == (service == "metrics")
 
 
-@pytest.mark.parametrize("row", ["metrics", "logs"])
-def test_the_services_pod_is_admitted(api: Api, row: str) -> None:
+@pytest.mark.parametrize("service", ["metrics", "logs"])
+def test_the_services_pod_is_admitted(api: Api, service: str) -> None:
     def refusal(**change: Any) -> str:
-        manifest = pod_of(row, row)
+        manifest = pod_of(service, service)
         manifest["spec"]["containers"][0] |= change
         try:
             api.delete(create(api, manifest))
@@ -164,12 +164,12 @@ def serving(address: str, port: int, tls: Pair | None = None) -> Iterator[list[t
 def mounted_files(api: Api, kubeconfig: str, spec: Object) -> dict[str, bytes]:
     """Return the files that a kubelet would mount in this pod, as path → content."""
     token = api.call("POST", f"{CORE}/serviceaccounts/{spec['serviceAccountName']}/token", {})
-    authority = yaml.safe_load(kubeconfig)["clusters"][0]["cluster"]["certificate-authority-data"]
+    ca_data = yaml.safe_load(kubeconfig)["clusters"][0]["cluster"]["certificate-authority-data"]
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     assert spec["automountServiceAccountToken"]
     files = {
         f"{account}/token": token["status"]["token"].encode(),
-        f"{account}/ca.crt": base64.b64decode(authority),
+        f"{account}/ca.crt": base64.b64decode(ca_data),
         f"{account}/namespace": NAMESPACE.encode(),
     }
     volumes = {volume["name"]: volume for volume in spec["volumes"]}
@@ -189,8 +189,8 @@ def running_vmagent(api: Api, root: Path, spec: Object, files: dict[str, bytes])
     """Run vmagent in its own root as the pod's user, with only emptyDir volumes writable."""
     program, (container,) = str(shutil.which("vmagent")), spec["containers"]
     linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
-    programs = {path: Path(path).read_bytes() for path in (program, *re.findall(r"/\S+", linked))}
-    for path, content in (files | programs).items():
+    binaries = {path: Path(path).read_bytes() for path in (program, *re.findall(r"/\S+", linked))}
+    for path, content in (files | binaries).items():
         file = root / path.lstrip("/")
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content)
@@ -226,12 +226,12 @@ def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(
         status = {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}
         api.patch(f"{create(api, manifest)}/status", {"status": status})
 
-    authority = Pair(tmp_path / "ca.crt", tmp_path / "ca.key")
+    ca_pair = Pair(tmp_path / "ca.crt", tmp_path / "ca.key")
     certificate, key = self_signed("vendor", ca=True)
-    authority.crt.write_bytes(certificate)
-    authority.key.write_bytes(key)
+    ca_pair.crt.write_bytes(certificate)
+    ca_pair.key.write_bytes(key)
     tls = Pair(tmp_path / "tls.crt", tmp_path / "tls.key")
-    issue(authority, tls, name=VENDOR, hosts=[VENDOR], server=True)
+    issue(ca_pair, tls, name=VENDOR, hosts=[VENDOR], server=True)
     spec = pod(workloads(BOOK)["metrics"])
     files = mounted_files(api, kubeconfig, spec) | {
         "/etc/hosts": f"{vendor} {VENDOR}\n".encode(),

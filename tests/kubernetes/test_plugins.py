@@ -92,7 +92,7 @@ def project(
     variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
     pulumi.install(home)
     pulumi.install_plugins(home, variables, build=True)
-    imitation, port = start("kubernetes")
+    fake, port = start("kubernetes")
     if request.param == "imitation":
         variables["PULUMI_DEBUG_PROVIDERS"] = f"kubernetes:{port}"
     project = Project(home.root, kubeconfig, variables)
@@ -101,7 +101,7 @@ def project(
     project.run(*UP)
     yield project
     project.cluster.delete(Deployment, "trial", "default")
-    imitation.stop()
+    fake.stop()
 
 
 def test_a_new_deployment_is_awaited_and_its_outputs_have_its_inputs(project: Project) -> None:

@@ -62,12 +62,12 @@ def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
     cluster.request("POST", path(CronJob if schedule else Deployment), manifest)
 
 
-def stop_predecessors(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
-    rows, _ = service_parsing.read(
-        {row: {"image": IMAGE, **fields} for row in (name, *staying)}, "", ""
+def stop_predecessors(cluster: Cluster, name: str, *kept: str, **fields: Any) -> None:
+    services, _ = service_parsing.read(
+        {service: {"image": IMAGE, **fields} for service in (name, *kept)}, "", ""
     )
-    old = succession.predecessors(cluster, rows[name], rows)
-    succession.stop_predecessors(cluster, rows[name], old, no_report)
+    old = succession.predecessors(cluster, services[name], services)
+    succession.stop_predecessors(cluster, services[name], old, no_report)
 
 
 def names(cluster: Cluster, kind: type[Pod | Job]) -> set[str]:
@@ -157,9 +157,9 @@ def test_a_policy_and_a_callee_are_kept_until_the_last_old_pod_exits(
 ) -> None:
     create(cluster, "callee")
     rollout.wait(cluster, "callee", no_report)
-    going = [cluster.request("GET", path(Deployment, "callee")).json]
+    removed = [cluster.request("GET", path(Deployment, "callee")).json]
     about = {"namespace": NAMESPACE, "labels": labels("caller")}
-    going.append({"kind": "NetworkPolicy", "metadata": about})
+    removed.append({"kind": "NetworkPolicy", "metadata": about})
     # A simulated Job finishes immediately, so this one exists only in mocked responses.
     (job,) = jobs = cluster.all(Pod, labels={NAME: "callee"})
     job.metadata = ObjectMeta(name="job", uid="job", labels=labels("caller.run"))
@@ -170,7 +170,7 @@ def test_a_policy_and_a_callee_are_kept_until_the_last_old_pod_exits(
     )
     lines: list[str] = []
     with ThreadPoolExecutor() as pool:
-        retired = pool.submit(succession.retire, cluster, going, {}, lines.append)
+        retired = pool.submit(succession.retire, cluster, removed, {}, lines.append)
         until(lambda: bool(lines))
         replicas = filled(cluster.get(Deployment, "callee").spec).replicas
         jobs.clear()

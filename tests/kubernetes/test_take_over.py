@@ -76,22 +76,22 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 def test_each_workload_becomes_a_service(result: Result) -> None:
-    table = result.settings.services
-    assert [*table] == ["shop", "celery", "identity", "invoices", "migrate"]
-    assert str(table["shop"].image).startswith("ghcr.io/somebody/shop:2.1@sha256:")
-    assert (table["shop"].port, table["shop"].replicas) == (8080, 2)
-    assert table["identity"].hosts == (f"{HOST}/login",)
-    assert table["identity"].healthcheck == "/health/ready"
-    assert table["invoices"].schedule == "0 0 * * *"
-    assert [(m.kind, m.path) for m in table["shop"].middlewares] == [("basicAuth", "/staff")]
+    services = result.settings.services
+    assert [*services] == ["shop", "celery", "identity", "invoices", "migrate"]
+    assert str(services["shop"].image).startswith("ghcr.io/somebody/shop:2.1@sha256:")
+    assert (services["shop"].port, services["shop"].replicas) == (8080, 2)
+    assert services["identity"].hosts == (f"{HOST}/login",)
+    assert services["identity"].healthcheck == "/health/ready"
+    assert services["invoices"].schedule == "0 0 * * *"
+    assert [(m.kind, m.path) for m in services["shop"].middlewares] == [("basicAuth", "/staff")]
     assert result.imported.workers == {"celery": "celery", "invoices": "invoices"}
 
 
 def test_a_migration_with_another_entrypoint_is_a_service_without_pods(result: Result) -> None:
-    row = result.settings.services["migrate"]
-    assert row.replicas == 0
-    assert row.pre_deploy_job
-    assert [*row.patch["containers"][0]["command"], *row.pre_deploy_job.command] == [
+    service = result.settings.services["migrate"]
+    assert service.replicas == 0
+    assert service.pre_deploy_job
+    assert [*service.patch["containers"][0]["command"], *service.pre_deploy_job.command] == [
         "python",
         "manage.py",
         "migrate",
@@ -154,12 +154,16 @@ def test_everything_without_a_counterpart_is_reported(result: Result) -> None:
 
 
 def test_settings_that_the_operator_removes_are_reported(result: Result) -> None:
-    table = {row: {**fields} for row, fields in result.imported.services.items() if row != "celery"}
-    del table["shop"]["middlewares"]
+    services = {
+        service: {**fields}
+        for service, fields in result.imported.services.items()
+        if service != "celery"
+    }
+    del services["shop"]["middlewares"]
     secrets = {
         name: text for name, text in result.imported.secrets.items() if name != "SIGNING_KEY"
     }
-    own = {"services": table, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
+    own = {"services": services, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
     lines = Subtraction(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
     assert {*lines} >= {
         ("Deployment celery", "was skipped"),

@@ -45,7 +45,7 @@ class Production:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.unhealthy: set[str] = set()
-        self.hiccups = 0  # number of requests that will fail regardless of the release
+        self.transient_failures = 0  # number of requests that will fail regardless of the release
         files = {
             "Pulumi.yaml": PROJECT,
             "Pulumi.test.yaml": SETTINGS,
@@ -85,9 +85,9 @@ class Production:
 
     def maintain(self, command: str, minutes: float = 0, **steps: str) -> None:
         """Simulate an unfinished `ops nodes` run that started the given minutes ago."""
-        began = datetime.now(UTC) - timedelta(minutes=minutes)
+        started_at = datetime.now(UTC) - timedelta(minutes=minutes)
         plan = {
-            "metadata": {"creationTimestamp": began.isoformat()},
+            "metadata": {"creationTimestamp": started_at.isoformat()},
             "data": {"verb": command, **steps},
         }
         self.cluster.others["configmaps/node-maintenance"] = plan
@@ -96,12 +96,12 @@ class Production:
     def serving(self, port: int = 0) -> Iterator[int]:
         """Serve the public URL on the given port, or on a free one."""
 
-        def answer(environ: Any, start: Any) -> Any:
-            self.hiccups -= 1
-            is_unhealthy = self.hiccups >= 0 or self.release in self.unhealthy
+        def respond(environ: Any, start: Any) -> Any:
+            self.transient_failures -= 1
+            is_unhealthy = self.transient_failures >= 0 or self.release in self.unhealthy
             return Response(status=503 if is_unhealthy else 200)(environ, start)
 
-        listener = Listener(answer, port=port).start()
+        listener = Listener(respond, port=port).start()
         yield listener.port
         listener.stop()
 

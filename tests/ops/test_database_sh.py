@@ -84,7 +84,7 @@ def pods(tmp_path: Path, server: Postgres) -> Iterator[Pods]:
     server.admin(f"ALTER DATABASE {NAME} RESET ALL")
     server.admin(f"ALTER ROLE {NAME} RESET ALL")
     server.admin(f"ALTER ROLE {NAME} IN DATABASE {NAME} RESET ALL")
-    server.ask(f"DROP OWNED BY {NAME}; GRANT ALL ON SCHEMA public TO PUBLIC", user="postgres")
+    server.query(f"DROP OWNED BY {NAME}; GRANT ALL ON SCHEMA public TO PUBLIC", user="postgres")
 
 
 @pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
@@ -116,26 +116,26 @@ def test_backup_restores_every_row_and_is_encrypted_in_the_bucket(
     pods: Pods, server: Postgres
 ) -> None:
     rows = ["buy an EXTENSION cord, pg_stat_statements", "SET transaction_timeout = 0;", r"\."]
-    server.ask('CREATE TABLE tasks (task text); CREATE SCHEMA "EXTENSION"')
+    server.query('CREATE TABLE tasks (task text); CREATE SCHEMA "EXTENSION"')
     for row in rows:
-        server.ask(f"INSERT INTO tasks VALUES ('{row}')")
+        server.query(f"INSERT INTO tasks VALUES ('{row}')")
     first = pods.job("dump", "store")
     assert "stored" in first
     assert "Fatal" not in first
     assert "wrong password" in pods.step("store", RESTIC_PASSWORD="another").stdout
     stored = b"".join(file.read_bytes() for file in pods.bucket.rglob("*") if file.is_file())
     assert b"PGDMP" not in stored
-    server.ask("DELETE FROM tasks")
+    server.query("DELETE FROM tasks")
     assert "has all rows" in pods.job("fetch", "restore", INTO="restored")
-    assert server.ask("SELECT * FROM tasks", database="restored").split("\n") == rows
-    assert server.ask("SELECT count(*) FROM tasks") == "0", "the living database is as it was"
+    assert server.query("SELECT * FROM tasks", database="restored").split("\n") == rows
+    assert server.query("SELECT count(*) FROM tasks") == "0", "the living database is as it was"
     again = pods.step("restore", INTO="restored")
     assert "already exists" in again.stdout
-    assert server.ask("SELECT count(*) FROM tasks", database="restored") == "3"
+    assert server.query("SELECT count(*) FROM tasks", database="restored") == "3"
 
 
 def test_the_documented_commands_restore_without_this_program(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+    server.query("CREATE TABLE notes AS SELECT 1 AS n")
     pods.job("dump", "store")
     (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
     server.admin(f"DROP DATABASE {NAME}")
@@ -143,15 +143,15 @@ def test_the_documented_commands_restore_without_this_program(pods: Pods, server
         as_postgres("sh", "-ec", block), cwd=pods.folder, check=True,
         env={"PATH": pods.clients, **pods.environment},
     )  # fmt: skip
-    assert server.ask("SELECT n FROM notes") == "1"
+    assert server.query("SELECT n FROM notes") == "1"
 
 
 def test_verify_reports_vanished_rows_and_tables(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE TABLE people AS SELECT generate_series(1, 100) AS n")
-    server.ask("CREATE TABLE homes AS SELECT 1 AS n; CREATE TABLE old ()")
+    server.query("CREATE TABLE people AS SELECT generate_series(1, 100) AS n")
+    server.query("CREATE TABLE homes AS SELECT 1 AS n; CREATE TABLE old ()")
     pods.job("dump", "store")
     assert pods.job("fetch", "test", "record") == "restored 3 tables with 101 rows\n"
-    server.ask("DELETE FROM people; DROP TABLE old")
+    server.query("DELETE FROM people; DROP TABLE old")
     pods.job("dump", "store")
     output = pods.job("fetch", "test", "record")
     assert "people has 0 rows, and had 100\n" in output
@@ -169,16 +169,16 @@ def test_a_backup_without_a_table_is_an_error(pods: Pods) -> None:
 def test_dump_yields_to_a_waiting_lock_and_names_table_and_statement(
     pods: Pods, server: Postgres, statement: str
 ) -> None:
-    server.ask("CREATE TABLE notes AS SELECT repeat('x', 99) FROM generate_series(1, 9999)")
+    server.query("CREATE TABLE notes AS SELECT repeat('x', 99) FROM generate_series(1, 9999)")
     with ThreadPoolExecutor() as pool:
         os.mkfifo(pods.folder / "database")
         dump = pool.submit(pods.step, "dump", LOCK_SECONDS="0")
         with (pods.folder / "database").open("rb") as half_read:
             half_read.read(1)  # the dump now holds its locks and is blocked
-            migration = pool.submit(server.ask, statement)
-            while "t" not in server.ask("SELECT true FROM pg_locks WHERE NOT granted"):
+            migration = pool.submit(server.query, statement)
+            while "t" not in server.query("SELECT true FROM pg_locks WHERE NOT granted"):
                 time.sleep(0.05)
-            assert server.ask("SELECT count(*) FROM notes")
+            assert server.query("SELECT count(*) FROM notes")
             migration.result()
             half_read.read()
         assert dump.result().returncode
@@ -190,7 +190,7 @@ def test_dump_yields_to_a_waiting_lock_and_names_table_and_statement(
 def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
     pods: Pods, server: Postgres, tmp_path: Path
 ) -> None:
-    server.ask("CREATE TABLE notes ()")
+    server.query("CREATE TABLE notes ()")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     (tmp_path / "users").write_text(f'"{NAME}" ""\n')
@@ -204,21 +204,21 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as pooler:
         try:
             through = {"PGHOST": "127.0.0.1", "PGPORT": port}
-            ask = ["psql", "--command=SELECT * FROM notes"]
+            query = ["psql", "--command=SELECT * FROM notes"]
             environment = {"PATH": path(), **pods.environment, **through}
-            while subprocess.run(ask, env=environment, check=False).returncode:
+            while subprocess.run(query, env=environment, check=False).returncode:
                 assert pooler.poll() is None, "pgbouncer has ended"
                 time.sleep(0.1)
             with ThreadPoolExecutor(4) as users:  # one sample proves nothing under load
                 for _ in range(200):
-                    users.submit(subprocess.run, ask, env=environment, stdout=subprocess.DEVNULL)
+                    users.submit(subprocess.run, query, env=environment, stdout=subprocess.DEVNULL)
                 for _ in range(40):
                     done = pods.step("dump", **through)
                     assert (done.returncode, done.stdout) == (
                         1,
                         "PooledConnection: 127.0.0.1 is a connection pooler\n",
                     )
-            subprocess.run(ask, env=environment, check=True)
+            subprocess.run(query, env=environment, check=True)
         finally:
             pooler.terminate()
 
@@ -248,7 +248,7 @@ def proxy_with_its_own_cancel_key(server: Postgres) -> Iterator[str]:
 def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
     pods: Pods, server: Postgres
 ) -> None:
-    server.ask("CREATE TABLE notes ()")
+    server.query("CREATE TABLE notes ()")
     with proxy_with_its_own_cancel_key(server) as port:
         pods.job("dump", PGHOST="127.0.0.1", PGPORT=port, PGGSSENCMODE="disable")
     for step in ("dump", "restore"):
@@ -260,7 +260,7 @@ def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
 
 
 def test_every_backup_of_a_day_is_kept_with_its_purpose(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+    server.query("CREATE TABLE notes AS SELECT 1 AS n")
     purposes = ["nightly", "before deploy aaaaaaa", "by hand", "before deploy bbbbbbb"]
     pods.job("dump")
     for purpose in purposes:
@@ -275,7 +275,7 @@ def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server:
     server.admin(
         f"CREATE DATABASE {old} OWNER {NAME} TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'"
     )
-    server.ask(
+    server.query(
         "CREATE SCHEMA shop; CREATE TABLE shop.orders AS SELECT chr(228) AS n", database='Shop "1"'
     )
     for setting in (
@@ -292,11 +292,11 @@ def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server:
     query = (
         f"SELECT ascii(n), {', '.join(f'current_setting({name!r})' for name in names)} FROM orders"
     )
-    assert server.ask(query, database="restored") == "228|Europe/Berlin|LATIN1|on"
+    assert server.query(query, database="restored") == "228|Europe/Berlin|LATIN1|on"
 
 
 def test_a_key_that_cannot_be_built_is_an_error_unless_forced(pods: Pods, server: Postgres) -> None:
-    server.ask(
+    server.query(
         "CREATE TABLE people AS SELECT md5(n::text) AS id FROM generate_series(1, 100000) AS n;"
         "ALTER TABLE people ADD PRIMARY KEY (id); CREATE TABLE homes (owner text REFERENCES people)"
     )
@@ -308,22 +308,22 @@ def test_a_key_that_cannot_be_built_is_an_error_unless_forced(pods: Pods, server
     assert "temp_file_limit" in done.stdout
     assert "missing: CONSTRAINT public.people people_pkey" in done.stdout
     assert "missing: FK CONSTRAINT public.homes homes_owner_fkey" in done.stdout
-    assert server.ask("SELECT count(*) FROM pg_database WHERE datname = 'restored'") == "0"
+    assert server.query("SELECT count(*) FROM pg_database WHERE datname = 'restored'") == "0"
     assert "is incomplete" in pods.step("restore", INTO="restored", FORCE="yes").stdout
-    assert server.ask("SELECT count(*) FROM people", database="restored") == "100000"
+    assert server.query("SELECT count(*) FROM people", database="restored") == "100000"
 
 
 def test_equal_values_under_a_unique_index_fail_the_restore_and_the_test(
     pods: Pods, server: Postgres
 ) -> None:
     """As after a change of the system's collation."""
-    server.ask("CREATE TABLE people (mail text); CREATE UNIQUE INDEX once ON people (mail)")
-    server.ask(
+    server.query("CREATE TABLE people (mail text); CREATE UNIQUE INDEX once ON people (mail)")
+    server.query(
         "UPDATE pg_index SET indisunique = false WHERE indexrelid = 'once'::regclass",
         user="postgres",
     )
-    server.ask("INSERT INTO people VALUES ('a'), ('a')")
-    server.ask(
+    server.query("INSERT INTO people VALUES ('a'), ('a')")
+    server.query(
         "UPDATE pg_index SET indisunique = true WHERE indexrelid = 'once'::regclass",
         user="postgres",
     )
@@ -336,7 +336,7 @@ def test_equal_values_under_a_unique_index_fail_the_restore_and_the_test(
 def test_the_comparison_finds_rows_and_sequences_that_did_not_arrive(
     pods: Pods, server: Postgres
 ) -> None:
-    server.ask(
+    server.query(
         """CREATE TABLE "it's a. ""table""" + '""" (id serial PRIMARY KEY, n int);'
         """INSERT INTO "it's a. ""table""" + '""" (n) SELECT generate_series(1, 5);'
         "CREATE TABLE parts (n int) PARTITION BY RANGE (n); CREATE INDEX ON parts (n);"
@@ -364,8 +364,8 @@ grep -v -e '^3\t3' -e setval -e ^REFRESH | {real} "$@"
 
 
 def test_all_rows_are_restored_even_if_vendor_objects_are_not(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
-    server.ask(
+    server.query("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
+    server.query(
         "CREATE ROLE anon; CREATE POLICY theirs ON notes TO anon USING (true);"
         "CREATE PUBLICATION sync FOR ALL TABLES;"
         "CREATE FUNCTION hook() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';"
@@ -374,17 +374,17 @@ def test_all_rows_are_restored_even_if_vendor_objects_are_not(pods: Pods, server
     )
     pods.job("dump")
     gone = "DROP PUBLICATION sync; DROP FUNCTION hook CASCADE; DROP OWNED BY anon; DROP ROLE anon"
-    server.ask(gone, user="postgres")
+    server.query(gone, user="postgres")
     output = pods.step("restore", INTO="restored").stdout
-    for lacks in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
-        assert f"skipped, managed by the provider or an admin: {lacks}" in output
-    assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
+    for missing in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
+        assert f"skipped, managed by the provider or an admin: {missing}" in output
+    assert server.query("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
     assert pods.step("test").returncode == 0
 
 
 def test_unusual_tables_and_grants_are_fully_restored(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE EXTENSION pg_stat_statements; CREATE ROLE reader", user="postgres")
-    server.ask(
+    server.query("CREATE EXTENSION pg_stat_statements; CREATE ROLE reader", user="postgres")
+    server.query(
         "CREATE TYPE kind AS ENUM ('a', 'b'); CREATE TABLE hashed (k kind) PARTITION BY HASH (k);"
         "CREATE TABLE h0 PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 0);"
         "CREATE TABLE h1 PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 1);"
@@ -394,14 +394,14 @@ def test_unusual_tables_and_grants_are_fully_restored(pods: Pods, server: Postgr
     output = pods.job("dump", "restore", INTO="restored")
     assert "except those skipped above" in output
     question = "SELECT has_table_privilege('reader', 'hashed', 'select'), length(lo_get(4242))"
-    assert server.ask(question, database="restored") == "t|3"
-    server.ask("CREATE VIEW report AS SELECT query FROM pg_stat_statements")
+    assert server.query(question, database="restored") == "t|3"
+    server.query("CREATE VIEW report AS SELECT query FROM pg_stat_statements")
     assert "restored" in pods.job("dump", "test")
 
 
 def test_a_table_that_fails_to_load_does_not_block_others(pods: Pods, server: Postgres) -> None:
     function = "CREATE OR REPLACE FUNCTION ok(int) RETURNS bool LANGUAGE sql AS 'SELECT {}';"
-    server.ask(
+    server.query(
         f"{function.format('true')} CREATE TABLE a (n int CHECK (ok(n))); INSERT INTO a VALUES (1);"
         f"CREATE TABLE z AS SELECT 1 AS n; {function.format('false')}"
     )
@@ -409,7 +409,7 @@ def test_a_table_that_fails_to_load_does_not_block_others(pods: Pods, server: Po
     refused = pods.step("restore", INTO="restored")
     assert (refused.returncode, "missing: 1 of 1 rows of public.a" in refused.stdout) == (1, True)
     assert pods.step("restore", INTO="restored", FORCE="yes").returncode == 0
-    assert server.ask("SELECT n FROM z", database="restored") == "1"
+    assert server.query("SELECT n FROM z", database="restored") == "1"
 
 
 def test_a_vendor_extensions_table_does_not_block_a_restore(
@@ -423,15 +423,17 @@ def test_a_vendor_extensions_table_does_not_block_a_restore(
         "SELECT pg_extension_config_dump('job', '');"
         "SELECT pg_extension_config_dump('job_id_seq', '');"
     )
-    server.ask(f"SET extension_control_path = '{tmp_path}'; CREATE EXTENSION cron", user="postgres")
-    server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+    server.query(
+        f"SET extension_control_path = '{tmp_path}'; CREATE EXTENSION cron", user="postgres"
+    )
+    server.query("CREATE TABLE notes AS SELECT 1 AS n")
     assert "EXTENSION cron" in pods.job("dump", "restore", "test", INTO="restored")
-    assert server.ask("SELECT n FROM notes", database="restored") == "1"
+    assert server.query("SELECT n FROM notes", database="restored") == "1"
 
 
 def test_a_table_that_hides_rows_is_reported_with_the_role(pods: Pods, server: Postgres) -> None:
-    server.ask("CREATE TABLE notes ()")
-    server.ask("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    server.query("CREATE TABLE notes ()")
+    server.query("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     done = pods.step("dump")
     assert (done.returncode, done.stdout) == (
         1,
@@ -463,7 +465,7 @@ def test_a_function_behind_a_generated_column_finds_what_it_calls(
     pods: Pods, server: Postgres
 ) -> None:
     for language, body in (("sql", "SELECT plain($1)"), ("plpgsql", "BEGIN RETURN plain($1); END")):
-        server.ask(
+        server.query(
             "CREATE OR REPLACE FUNCTION plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS"
             f" 'SELECT lower($1)'; CREATE FUNCTION slug_{language}(text) RETURNS text IMMUTABLE"
             f" LANGUAGE {language} AS '{body}'; CREATE TABLE by_{language} (title text, slug text"
@@ -471,14 +473,14 @@ def test_a_function_behind_a_generated_column_finds_what_it_calls(
             f" INSERT INTO by_{language} VALUES ('Hive')"
         )
     pods.job("dump", "restore", INTO="restored")
-    slugs = server.ask("SELECT a.slug, b.slug FROM by_sql a, by_plpgsql b", database="restored")
+    slugs = server.query("SELECT a.slug, b.slug FROM by_sql a, by_plpgsql b", database="restored")
     assert slugs == "hive|hive"
 
 
 def test_neither_a_newer_collation_nor_a_lost_database_stops_a_restore(
     pods: Pods, server: Postgres
 ) -> None:
-    server.ask("CREATE TABLE notes ()")
+    server.query("CREATE TABLE notes ()")
     version = "UPDATE pg_database SET datcollversion = {} WHERE datname = 'template1'"
     server.admin(version.format("'of an older system'"))
     with pytest.raises(subprocess.CalledProcessError):
@@ -493,12 +495,14 @@ def test_a_backup_restores_on_an_older_server_without_vendor_extensions(
     tmp_path: Path,
 ) -> None:
     with Postgres(tmp_path / "old", programs=DEBIAN) as server:
-        server.ask("CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext", user="postgres")
-        server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+        server.query(
+            "CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext", user="postgres"
+        )
+        server.query("CREATE TABLE notes AS SELECT 1 AS n")
         pods = Pods(tmp_path, server)
         output = pods.job("dump", "restore", INTO="restored")
         assert "permission denied to create extension" in output
-        assert server.ask("SELECT n FROM notes", database="restored") == "1"
+        assert server.query("SELECT n FROM notes", database="restored") == "1"
         assert "restored 1 tables" in pods.job("dump", "test"), (
             "that PostgreSQL has neither of them"
         )

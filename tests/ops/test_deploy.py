@@ -151,8 +151,8 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     edits = {"environment.POSTGRES_DB": "restored", "secrets.POSTGRES_PASSWORD": "a-rotated-one"}
     stack.release("bbbbbbb", edits)
     capsys.readouterr()
-    ways = re.findall("ops rollback .*", refusal(stack, rollback))
-    assert ways == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
+    suggestions = re.findall("ops rollback .*", refusal(stack, rollback))
+    assert suggestions == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
     assert re.search(
         "(?s)POSTGRES_PASSWORD will return.*database will change", capsys.readouterr().out
     )

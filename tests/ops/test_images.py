@@ -80,7 +80,8 @@ def test_prune_keeps_running_recorded_and_manually_tagged_images(folder: Path) -
     push(folder, *commits, "before-migration")
     prune(commits, "0000007")
     api, worker = (
-        {file.name for file in (folder / f"honeydue-{row}").iterdir()} for row in ("api", "worker")
+        {file.name for file in (folder / f"honeydue-{service}").iterdir()}
+        for service in ("api", "worker")
     )
     assert api == worker == {*commits[:30], "before-migration", "0000007"}
 

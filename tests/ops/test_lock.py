@@ -22,7 +22,7 @@ from ops.pulumi.settings import StackSettings
 from tests.ops.production import Production, skip_preflight
 
 
-def begun(production: Production, **by: Any) -> None:
+def hold_lock(production: Production, **by: Any) -> None:
     """Simulate another command that is still running."""
     who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
     config_map = {
@@ -33,7 +33,7 @@ def begun(production: Production, **by: Any) -> None:
 
 
 def test_held_lock_stops_every_change(production: Production) -> None:
-    begun(production)
+    hold_lock(production)
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
         deploy(production.stack, "bbbbbbb", yes=True)
     assert "--break-lock" in refused.value.fix
@@ -48,7 +48,7 @@ def test_lock_of_a_dead_process_is_ignored(
         os._exit(0)
     os.waitpid(process, 0)
     monkeypatch.setattr("socket.gethostname", lambda: "laptop")
-    begun(production, process=process)
+    hold_lock(production, process=process)
     with acquire_lock(production.stack, "repair"):
         pass
     cluster = production.stack.connect()
@@ -68,10 +68,10 @@ def test_cluster_lock_acquired_during_the_prompt_is_not_broken(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
-        begun(production, user="ben")
+        hold_lock(production, user="ben")
         return True
 
-    begun(production)
+    hold_lock(production)
     monkeypatch.setattr(lock, "_was_killed", yes_but_late)
     lock.break_cluster_lock(production.stack, force=False)
     with pytest.raises(OpsError, match="by ben"), acquire_lock(production.stack, "repair"):
@@ -112,7 +112,7 @@ def test_yes_breaks_no_lock_of_another_machine(
 ) -> None:
     monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
     monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
-    begun(production)
+    hold_lock(production)
     assert cli.main([*command.split(), "--yes"]) == 1
     assert "by anna on laptop" in capsys.readouterr().err
     holder = current(production.cluster)
@@ -121,7 +121,7 @@ def test_yes_breaks_no_lock_of_another_machine(
 
 
 def test_break_lock_removes_the_existing_locks(production: Production) -> None:
-    begun(production)
+    hold_lock(production)
     holder = {
         "pid": 1,
         "username": "anna",
@@ -139,5 +139,5 @@ def test_break_lock_removes_the_existing_locks(production: Production) -> None:
 
 
 def test_a_forged_lock_is_read(production: Production) -> None:
-    begun(production, process=1e999)
+    hold_lock(production, process=1e999)
     assert "an unknown command" in str(current(production.cluster))

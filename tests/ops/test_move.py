@@ -62,52 +62,54 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
 
 def test_asynq_tasks_are_moved_exactly_once_despite_interruptions(pair: Pair) -> None:
     old, new = pair
-    message = old.ask("EVAL", WRITE, "1", TASK)
-    old.ask("LPUSH", "asynq:{default}:pending", "1", "2")
-    old.ask("ZADD", "asynq:{default}:scheduled", "1900000000", "3")
-    old.ask("ZADD", "asynq:{low}:retry", "1900000001", "4")
-    old.ask("SET", "asynq:{default}:unique:mail:", "3", "EX", "1000")
-    new.ask("LPUSH", "asynq:{default}:pending", "5")
+    message = old.execute("EVAL", WRITE, "1", TASK)
+    old.execute("LPUSH", "asynq:{default}:pending", "1", "2")
+    old.execute("ZADD", "asynq:{default}:scheduled", "1900000000", "3")
+    old.execute("ZADD", "asynq:{low}:retry", "1900000001", "4")
+    old.execute("SET", "asynq:{default}:unique:mail:", "3", "EX", "1000")
+    new.execute("LPUSH", "asynq:{default}:pending", "5")
     source, target = server(old), server(new)
     assert source.waiting_tasks() == 1
     target.run("queue", "import", 0, source.run("queue", "export", 0))  # and then it is killed
     RedisCopy(source, target).move_tasks()
-    assert new.ask("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
-    assert new.ask("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
-    assert new.ask("EVAL", READ, "1", TASK) == message
-    assert 900 < int(new.ask("TTL", "asynq:{default}:unique:mail:")) <= 1000
-    assert {*new.ask("SMEMBERS", "asynq:queues").split()} == {"default", "low"}
-    assert (old.ask("KEYS", "*"), source.waiting_tasks()) == ("", 0)
+    assert new.execute("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
+    assert new.execute("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
+    assert new.execute("EVAL", READ, "1", TASK) == message
+    assert 900 < int(new.execute("TTL", "asynq:{default}:unique:mail:")) <= 1000
+    assert {*new.execute("SMEMBERS", "asynq:queues").split()} == {"default", "low"}
+    assert (old.execute("KEYS", "*"), source.waiting_tasks()) == ("", 0)
 
 
 def test_keys_are_copied_with_their_expiry_and_existing_keys_are_kept(pair: Pair) -> None:
     old, new = pair
-    message = old.ask("EVAL", WRITE, "1", "hash")
-    old.ask("EVAL", "for n = 1, 12000 do redis.call('SET', 'session:' .. n, n, 'EX', 900) end", "0")
-    old.ask("EVAL", "for n = 1, 20000 do redis.call('SADD', 'large', n) end", "0")
+    message = old.execute("EVAL", WRITE, "1", "hash")
+    old.execute(
+        "EVAL", "for n = 1, 12000 do redis.call('SET', 'session:' .. n, n, 'EX', 900) end", "0"
+    )
+    old.execute("EVAL", "for n = 1, 20000 do redis.call('SADD', 'large', n) end", "0")
     for line in ("RPUSH list a b", "ZADD zset inf a", "XADD stream 1-1 a b", "SET both old"):
-        old.ask(*line.split())
-    old.ask("XGROUP", "CREATE", "stream", "mailers", "$")
-    old.ask("-n", "5", "SET", "elsewhere", "5")
-    old.ask("RPUSH", "celery", "old")
-    new.ask("MSET", "both", "new", "celery", "new")
+        old.execute(*line.split())
+    old.execute("XGROUP", "CREATE", "stream", "mailers", "$")
+    old.execute("-n", "5", "SET", "elsewhere", "5")
+    old.execute("RPUSH", "celery", "old")
+    new.execute("MSET", "both", "new", "celery", "new")
     copy = RedisCopy(server(old), server(new))
     copy.copy_keys(with_queues=False)
-    assert new.ask("EXISTS", "list", "zset", "stream") == "0", "a worker still takes from them"
-    new.ask("DEL", "session:1")  # Somebody logs out.
-    old.ask("DEL", "session:2")
-    old.ask("MSET", "session:1", "later", "session:3", "later", "session:4", "later")
-    new.ask("SET", "session:4", "newest")
+    assert new.execute("EXISTS", "list", "zset", "stream") == "0", "a worker still takes from them"
+    new.execute("DEL", "session:1")  # Somebody logs out.
+    old.execute("DEL", "session:2")
+    old.execute("MSET", "session:1", "later", "session:3", "later", "session:4", "later")
+    new.execute("SET", "session:4", "newest")
     copy.copy_keys(with_queues=True)
-    sessions = new.ask("MGET", *(f"session:{n}" for n in (5, 1, 2, 3, 4)))
+    sessions = new.execute("MGET", *(f"session:{n}" for n in (5, 1, 2, 3, 4)))
     assert sessions.split("\n") == ["5", "", "", "later", "newest"]
-    assert int(new.ask("DBSIZE")) == int(old.ask("DBSIZE")) - 1
-    assert 800 < int(new.ask("TTL", "session:12000")) <= 900
-    assert new.ask("EVAL", READ, "1", "hash") == message
+    assert int(new.execute("DBSIZE")) == int(old.execute("DBSIZE")) - 1
+    assert 800 < int(new.execute("TTL", "session:12000")) <= 900
+    assert new.execute("EVAL", READ, "1", "hash") == message
     for line in ("SCARD large", "TTL large", "LRANGE list 0 -1", "ZSCORE zset a", "XLEN stream"):
-        assert new.ask(*line.split()) == old.ask(*line.split())
-    assert "mailers" in new.ask("XINFO", "GROUPS", "stream")
-    assert (new.ask("GET", "both"), new.ask("-n", "5", "GET", "elsewhere")) == ("new", "5")
+        assert new.execute(*line.split()) == old.execute(*line.split())
+    assert "mailers" in new.execute("XINFO", "GROUPS", "stream")
+    assert (new.execute("GET", "both"), new.execute("-n", "5", "GET", "elsewhere")) == ("new", "5")
     assert copy.left_out == {"celery": "list"}
 
 
@@ -116,15 +118,15 @@ def test_the_applications_database_becomes_the_first_whichever_variable_it_reads
     pair: Pair, from_url: list[int], others: list[int]
 ) -> None:
     old, new = pair
-    old.ask("-n", "2", "LPUSH", "asynq:{default}:pending", "1")
-    old.ask("SET", "of-another-service", "1")
+    old.execute("-n", "2", "LPUSH", "asynq:{default}:pending", "1")
+    old.execute("SET", "of-another-service", "1")
     source = server(old)
     source.find_the_main_database(from_url, others)
     copy = RedisCopy(source, server(new))
     copy.move_tasks()
     copy.copy_keys(with_queues=True)
-    assert new.ask("LLEN", "asynq:{default}:pending") == "1"
-    assert new.ask("-n", "2", "KEYS", "*") == "of-another-service"
+    assert new.execute("LLEN", "asynq:{default}:pending") == "1"
+    assert new.execute("-n", "2", "KEYS", "*") == "of-another-service"
 
 
 def test_a_wrong_redis_password_is_reported(pair: Pair) -> None:
@@ -178,11 +180,11 @@ def test_a_rule_of_traefik_is_read_or_has_a_condition(match: str, expected: Any)
 def test_hosts_can_point_to_the_old_cluster_by_cname_or_wildcard(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    leads = {"api.z": "lb.z", "lb.z": OLD, "www.z": "api.z", "*.z": OLD, "shop.z": "shops.net"}
-    leads |= {"loop.z": "loop.z", "old-app.z": OLD}
+    targets = {"api.z": "lb.z", "lb.z": OLD, "www.z": "api.z", "*.z": OLD, "shop.z": "shops.net"}
+    targets |= {"loop.z": "loop.z", "old-app.z": OLD}
     served = [routes.IngressRule(source="", namespace="", host=h) for h in ("any.z", "shop.z")]
     monkeypatch.setattr(routes, "rules_of", lambda _: served)
-    zone = [ARecord.construct(name=name, content=content) for name, content in leads.items()]
+    zone = [ARecord.construct(name=name, content=content) for name, content in targets.items()]
     hosts = routes.hosts_of(mock.Mock(all=lambda _: []), "api.z", zone, "z")
     assert hosts == ["any.z", "api.z", "lb.z", "www.z"]
 
@@ -238,8 +240,8 @@ def test_move_renames_records_of_any_type_in_both_directions(
             headers={"Authorization": "Bearer " + "c" * 40},
         )
         assert created.status_code == 200
-    ways: list[records.Side] = ["new", "new", "old", "new"]
-    for to in ways:
+    sides: list[records.Side] = ["new", "new", "old", "new"]
+    for to in sides:
         zone.rename(records.renames(zone.records(), DNS.zone, HOSTS, to))
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
         assert records.serving_cluster(HOSTS[0], zone.records(), DNS.zone) == to

@@ -27,7 +27,7 @@ from ops.pulumi.settings import K3S, StackSettings
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 from tests.ops.test_deploy import FakeStack
-from tests.program.fake_cluster import HEALTHY, SILENT, FakeCluster, node, pod
+from tests.program.fake_cluster import HEALTHY, NO_RESPONSE, FakeCluster, node, pod
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 LOG = """\
@@ -49,7 +49,7 @@ class Lab:
         """The infrastructure that a rollback would apply."""
         self.fake_cluster, self.hetzner = FakeCluster(), hetzner
         for name in NODES:
-            hetzner.ask("POST", "/servers", {"name": name, **BASE})
+            hetzner.request("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
         hetzner.datacenter.rebuild.side_effect = lambda machine: self.start("is new", machine.name)
         self.stack = FakeStack(folder)
@@ -94,7 +94,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         yield fixture
 
 
-BACK = ["honeydue-1 takes pods", "honeydue-1 has its users"]
+RESTORED = ["honeydue-1 takes pods", "honeydue-1 has its users"]
 
 
 def one(name: str, how: str) -> list[str]:
@@ -148,7 +148,7 @@ def test_a_node_gets_traffic_only_once_traefik_is_ready_after_boot(
 
     monkeypatch.setattr(lab, "start", start)
     assert command(lab.stack, "honeydue-1", yes=True)
-    assert lab.events[-3:] == ["Traefik is ready", *BACK]
+    assert lab.events[-3:] == ["Traefik is ready", *RESTORED]
 
 
 def test_a_resumed_restart_does_not_terminate_a_serving_traefik(
@@ -168,7 +168,7 @@ def test_a_resumed_restart_does_not_terminate_a_serving_traefik(
     lab.events.clear()
     monkeypatch.setattr(lab.fake_cluster, "terminate_traefik", lab.events.append)
     assert restart(lab.stack, "honeydue-1", yes=True)
-    assert lab.events == ["honeydue-1 loses its users", "honeydue-1", *BACK]
+    assert lab.events == ["honeydue-1 loses its users", "honeydue-1", *RESTORED]
 
 
 def test_traffic_returns_to_a_node_that_cannot_be_drained(lab: Lab) -> None:
@@ -176,17 +176,17 @@ def test_traffic_returns_to_a_node_that_cannot_be_drained(lab: Lab) -> None:
     lab.fake_cluster.evictable = lambda _: False
     with pytest.raises(OpsError, match="honeydue-1 cannot be drained: api"):
         restart(lab.stack, yes=True)
-    assert lab.events == ["honeydue-1 loses its users", *BACK]
+    assert lab.events == ["honeydue-1 loses its users", *RESTORED]
     assert unfinished(lab.fake_cluster) is None
 
 
 def test_maintenance_refuses_a_node_that_the_quorum_needs(lab: Lab) -> None:
-    lab.fake_cluster.health["honeydue-3"] = SILENT
+    lab.fake_cluster.health["honeydue-3"] = NO_RESPONSE
     with pytest.raises(
         OpsError, match=r"honeydue-1 cannot be taken down(.|\n)*honeydue-3: no response"
     ):
         restart(lab.stack, "honeydue-1", yes=True)
-    assert lab.events == BACK
+    assert lab.events == RESTORED
     lab.events.clear()
     lab.fake_cluster.health["honeydue-3"] = HEALTHY
     assert replace(lab.stack, "honeydue-3", yes=True)
@@ -237,9 +237,9 @@ def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(
     assert lab.events == []
 
 
-@pytest.mark.parametrize("away", ["HONEYDUE_K3S", "HONEYDUE_REGISTRY"])
+@pytest.mark.parametrize("unreachable", ["HONEYDUE_K3S", "HONEYDUE_REGISTRY"])
 def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, away: str
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, unreachable: str
 ) -> None:
     lab.stack.settings.set(
         "docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}]
@@ -247,7 +247,7 @@ def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
     lab.fake_cluster.others["deployments/api"] = {
         "image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"
     }
-    monkeypatch.setenv(away, "http://127.0.0.1:1")
+    monkeypatch.setenv(unreachable, "http://127.0.0.1:1")
     with pytest.raises(OpsError, match="no server was reinstalled"):
         replace(lab.stack, "honeydue-1", yes=True)
     assert lab.events == []
@@ -255,7 +255,7 @@ def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
 
 def test_maintenance_skips_a_node_that_was_removed_from_the_settings(lab: Lab) -> None:
     create_plan(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
-    lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})
+    lab.hetzner.request("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
     assert lab.events == one("honeydue-1", "is new")
 

@@ -99,7 +99,7 @@ class RedisPod:
             with suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal.SIGKILL)
 
-    def ask(self, *words: str) -> str:
+    def execute(self, *words: str) -> str:
         command = [str(self.folder / "redis-cli"), *words]
         done = subprocess.run(
             command, env=self._variables, capture_output=True, text=True, check=False
@@ -125,7 +125,7 @@ def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
         old.dns.write_text("")
         old.start_and_wait()
         old.dns.write_text(old.address)
-        old.ask("EVAL", "for n = 1, 20000 do redis.call('SET', n, n) end", "0")
+        old.execute("EVAL", "for n = 1, 20000 do redis.call('SET', n, n) end", "0")
         yield old, new
 
 
@@ -140,10 +140,10 @@ def writing(*pods: RedisPod) -> Iterator[list[int]]:
             for pod in pods:
                 with suppress(OSError), socket.create_connection((pod.address, 6379)) as connection:
                     connection.sendall(f"AUTH {PASSWORD}\r\n".encode())
-                    answer = connection.recv(99)
-                    while answer[:1] in (b"+", b":") and not over.is_set():
+                    response = connection.recv(99)
+                    while response[:1] in (b"+", b":") and not over.is_set():
                         connection.sendall(b"SADD written %d\r\n" % len(acknowledged))
-                        if (answer := connection.recv(99))[:1] == b":":
+                        if (response := connection.recv(99))[:1] == b":":
                             acknowledged.append(len(acknowledged))
 
     writer = threading.Thread(target=write)
@@ -173,16 +173,16 @@ def test_a_handover_loses_no_acknowledged_write(
         new.dns.write_text(new.address)
         if has_the_hook:
             assert old.step("stop")
-            assert old.ask("ROLE").startswith("slave")
-        soon(lambda: new.ask("ROLE").startswith("master"))
+            assert old.execute("ROLE").startswith("slave")
+        soon(lambda: new.execute("ROLE").startswith("master"))
         before = len(acknowledged)
         soon(lambda: len(acknowledged) > before + 100)
-    assert new.ask("SCARD", "written") == str(len(acknowledged))
-    assert new.ask("DBSIZE") == "20001"
+    assert new.execute("SCARD", "written") == str(len(acknowledged))
+    assert new.execute("DBSIZE") == "20001"
     soon(lambda: not (new.folder / "master").exists())
     new.end(signal.SIGTERM)
     new.start_and_wait()  # Its container restarts.
-    assert (new.ask("DBSIZE"), new.ask("ROLE").split()[0]) == ("20001", "master")
+    assert (new.execute("DBSIZE"), new.execute("ROLE").split()[0]) == ("20001", "master")
 
 
 def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_unreachable(
@@ -200,7 +200,7 @@ def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_unreachable(
     assert not new.step("ready")
     old.process.send_signal(signal.SIGCONT)
     soon(lambda: new.step("ready"))
-    assert new.ask("DBSIZE") == "20000"
+    assert new.execute("DBSIZE") == "20000"
 
 
 def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod]) -> None:
@@ -210,7 +210,7 @@ def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod
     new.start()
     new.dns.write_text("")
     soon(lambda: new.step("ready"))
-    assert new.ask("SET", "a", "b") == "OK"
+    assert new.execute("SET", "a", "b") == "OK"
     assert "empty start: " in (new.folder / "log").read_text()
 
 
@@ -228,7 +228,7 @@ def test_the_old_pod_stays_until_a_new_one_that_was_killed_has_taken_over(
         new.start()
         assert hook.result()
         old.end()
-    assert new.ask("SCARD", "written") == str(len(acknowledged))
+    assert new.execute("SCARD", "written") == str(len(acknowledged))
 
 
 def test_a_new_pod_copies_the_files_of_a_crashing_pod_and_demotes_it_permanently(
@@ -241,29 +241,29 @@ def test_a_new_pod_copies_the_files_of_a_crashing_pod_and_demotes_it_permanently
     time.sleep(5)
     assert not new.step("ready"), "a pod that refuses connections is not gone"
     with old.sidecar():
-        with socket.create_connection((old.address, 6380)) as stranger:
-            stranger.sendall(b"guess 127.0.0.1\n")
-            assert stranger.recv(1) == b""
+        with socket.create_connection((old.address, 6380)) as outsider:
+            outsider.sendall(b"guess 127.0.0.1\n")
+            assert outsider.recv(1) == b""
         soon(lambda: new.step("ready"))
-    assert new.ask("DBSIZE") == "20000"
+    assert new.execute("DBSIZE") == "20000"
     old.start_and_wait()
-    assert old.ask("SET", "a", "b").startswith("READONLY")
+    assert old.execute("SET", "a", "b").startswith("READONLY")
 
 
 def test_a_new_pod_waits_for_an_old_container_that_restarts_during_the_copy(
     pods: tuple[RedisPod, RedisPod],
 ) -> None:
     old, new = pods
-    old.ask("CONFIG", "SET", "rdb-key-save-delay", "500")
+    old.execute("CONFIG", "SET", "rdb-key-save-delay", "500")
     new.start()
-    soon(lambda: "master_sync_in_progress:1" in new.ask("INFO", "replication"))
+    soon(lambda: "master_sync_in_progress:1" in new.execute("INFO", "replication"))
     old.end()
     old.dns.write_text("")
     time.sleep(2)
     old.start_and_wait()
     old.dns.write_text(old.address)
     soon(lambda: new.step("ready"))
-    assert new.ask("DBSIZE") == "20000"
+    assert new.execute("DBSIZE") == "20000"
 
 
 def test_of_two_new_pods_only_one_becomes_the_master(
@@ -276,9 +276,9 @@ def test_of_two_new_pods_only_one_becomes_the_master(
         old.dns.write_text("".join(f"{pod.address}\n" for pod in new))
         assert old.step("stop")
         old.end(signal.SIGTERM)
-        master, replica = sorted(new, key=lambda pod: pod.ask("ROLE"))
-        master.ask("SET", "after", "the handover")
-        soon(lambda: replica.ask("GET", "after") == "the handover")
+        master, replica = sorted(new, key=lambda pod: pod.execute("ROLE"))
+        master.execute("SET", "after", "the handover")
+        soon(lambda: replica.execute("GET", "after") == "the handover")
     finally:
         new[1].end()
 
@@ -287,13 +287,13 @@ def test_zeros_during_a_rewrite_of_the_append_only_file_cost_no_key(
     pods: tuple[RedisPod, RedisPod],
 ) -> None:
     pod = pods[0]
-    pod.ask("CONFIG", "SET", "rdb-key-save-delay", "500")
-    pod.ask("BGREWRITEAOF")
+    pod.execute("CONFIG", "SET", "rdb-key-save-delay", "500")
+    pod.execute("BGREWRITEAOF")
     pod.end()
     first, _ = sorted(pod.folder.glob("appendonlydir/*.incr.aof"))
     first.write_bytes(first.read_bytes() + bytes(4096))
     pod.start_and_wait()
-    assert pod.ask("DBSIZE") == "20000"
+    assert pod.execute("DBSIZE") == "20000"
 
 
 def test_redis_loses_no_key_to_zeros_at_the_end_of_its_append_only_file(
@@ -304,7 +304,7 @@ def test_redis_loses_no_key_to_zeros_at_the_end_of_its_append_only_file(
     (file,) = pod.folder.glob("appendonlydir/*.incr.aof")
     file.write_bytes(file.read_bytes() + bytes(4096))
     pod.start_and_wait()
-    assert pod.ask("DBSIZE") == "20000"
+    assert pod.execute("DBSIZE") == "20000"
     assert (pod.folder / "log").read_text().startswith("damaged file: its end")
 
 
@@ -315,7 +315,7 @@ def test_a_new_pod_takes_the_files_of_a_redis_that_hangs(pods: tuple[RedisPod, R
     old.dns.write_text("")
     with old.sidecar():
         new.start_and_wait()
-    assert new.ask("DBSIZE") == "20000"
+    assert new.execute("DBSIZE") == "20000"
 
 
 def test_a_replica_does_not_replace_a_master_whose_container_restarts(
@@ -327,5 +327,5 @@ def test_a_replica_does_not_replace_a_master_whose_container_restarts(
     old.dns.write_text("")
     time.sleep(2)
     old.start_and_wait()
-    old.ask("SET", "after", "its restart")
-    soon(lambda: new.ask("GET", "after") == "its restart")
+    old.execute("SET", "after", "its restart")
+    soon(lambda: new.execute("GET", "after") == "its restart")

@@ -17,7 +17,7 @@ from ops.pulumi.backend import Exported
 from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
 from tests.ops.production import Production, skip_preflight
-from tests.ops.test_lock import begun
+from tests.ops.test_lock import hold_lock
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 
@@ -48,7 +48,7 @@ def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
 ) -> None:
     monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
     monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
-    begun(production, machine=socket.gethostname(), process=os.getppid())
+    hold_lock(production, machine=socket.gethostname(), process=os.getppid())
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
         rebuild.rebuild(production.stack, yes=True)
 

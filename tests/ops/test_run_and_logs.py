@@ -35,14 +35,17 @@ def line(time: str, text: str) -> bytes:
 def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
     lines = [line("01.1", "a"), line("02.1", "b"), line("02.2", "b"), line("02.3", "c")]
 
-    def answer(where: str, **_: object) -> Iterator[bytes]:
+    def respond(where: str, **_: object) -> Iterator[bytes]:
         if "sinceTime=2026-12-26T03%3A00%3A02Z" in where:
             yield from lines[1:]
             return
         yield from lines[:3]
         raise UnreachableError("the connection was reset")
 
-    log, read = ContainerLog(mock.Mock(lines=answer), typed(Pod, running_pod("api", "")), "api"), []
+    log, read = (
+        ContainerLog(mock.Mock(lines=respond), typed(Pod, running_pod("api", "")), "api"),
+        [],
+    )
     for _ in range(3):
         with suppress(UnreachableError):
             for log_line in log.read():

@@ -45,9 +45,9 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
         "spec": {"schedule": "0 3 * * *"},
         "status": {"lastScheduleTime": before(last_run)},
     }
-    table = sample.settings(sample.GROWN).services
+    services = sample.settings(sample.GROWN).services
     objects = Objects(cron_jobs=[typed(CronJob, cron_job)], jobs=[typed(Job, job) for job in jobs])
-    findings = schedules.check(table, objects, FakeCluster())
+    findings = schedules.check(services, objects, FakeCluster())
     for finding, cause in zip(findings, causes, strict=True):
         assert cause in finding.cause
 

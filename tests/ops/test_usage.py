@@ -33,8 +33,8 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
         f'# …\napiserver_storage_size_bytes{{storage_cluster_id="etcd-0"}} {etcd}\n' if etcd else ""
     )
     summary = json.dumps(node) if node else ""
-    answers = {"/metrics": size, "/api/v1/nodes/honeydue-1/proxy/stats/summary": summary}
-    cluster: Any = SimpleNamespace(text=lambda path: answers.get(path, ""))
+    responses = {"/metrics": size, "/api/v1/nodes/honeydue-1/proxy/stats/summary": summary}
+    cluster: Any = SimpleNamespace(text=lambda path: responses.get(path, ""))
     nodes: Any = [SimpleNamespace(name=f"honeydue-{n}", problem="") for n in (1, 4)]
     return {finding.about: finding.cause for finding in usage.check(cluster, nodes)}
 

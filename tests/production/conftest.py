@@ -15,21 +15,21 @@ from tests.production.user import User
 
 
 @pytest.fixture(scope="package")
-def begun(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, str]]:
+def first_run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, str]]:
     """Run `make rehearse` in a new checkout. Yield the operator and the output."""
     newcomer = Operator.in_folder(tmp_path_factory.mktemp("production"))
-    answer = newcomer.rehearsal()
+    result = newcomer.rehearsal()
     try:
-        assert answer.code == 0, answer.text
-        yield newcomer, answer.out
+        assert result.code == 0, result.text
+        yield newcomer, result.out
     finally:
         newcomer.rehearsal("reset")
 
 
 @pytest.fixture(scope="package")
-def operator(begun: tuple[Operator, str]) -> Operator:
+def operator(first_run: tuple[Operator, str]) -> Operator:
     """Return the operator of the shared, running production."""
-    return begun[0]
+    return first_run[0]
 
 
 @pytest.fixture(scope="package")
@@ -38,7 +38,7 @@ def user(operator: Operator) -> User:
 
 
 @pytest.fixture(autouse=True)
-def _put_back(operator: Operator, request: pytest.FixtureRequest) -> Iterator[None]:
+def _restore_after_failure(operator: Operator, request: pytest.FixtureRequest) -> Iterator[None]:
     """Restore production after a failed test, so that later tests are unaffected."""
     file, failed = operator.checkout / STACK_FILE, request.session.testsfailed
     before = file.read_text()

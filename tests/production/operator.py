@@ -36,7 +36,7 @@ def audit_commands() -> list[str]:
 
 
 @dataclass(frozen=True)
-class Answer:
+class CommandResult:
     """A command's exit code and output."""
 
     code: int
@@ -101,21 +101,21 @@ class Operator:
         own = {"HONEYDUE_REHEARSAL_HOME": str(self.home), "PYTHONWARNINGS": ""}
         return kept | own
 
-    def rehearsal(self, *words: str, **shell: str) -> Answer:
+    def rehearsal(self, *words: str, **shell: str) -> CommandResult:
         """Run `python -m rehearsal` with these arguments."""
         return self._run((sys.executable, "-m", "rehearsal", *words), self.environment | shell)
 
-    def run(self, *command: str, typed: str = "", **environment: str) -> Answer:
+    def run(self, *command: str, typed: str = "", **environment: str) -> CommandResult:
         """Run a command against the rehearsal, with `typed` as its standard input.
 
         The environment is computed here, because `python -m rehearsal env` takes a second.
         """
-        return self._run(command, self.led() | environment, typed)
+        return self._run(command, self.rehearsal_environment() | environment, typed)
 
     def kill_at(self, line: str, *command: str, after: float = 0, **shell: str) -> None:
         """Run the command, and kill it and its children `after` seconds after it prints `line`."""
         process = subprocess.Popen(
-            command, cwd=self.checkout, env=self.led() | shell,
+            command, cwd=self.checkout, env=self.rehearsal_environment() | shell,
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, start_new_session=True,
         )  # fmt: skip
         with process:
@@ -135,7 +135,7 @@ class Operator:
         ours, theirs = os.openpty()
         termios.tcsetwinsize(ours, (50, 150))
         with subprocess.Popen(
-            command, cwd=self.checkout, env=self.led() | {"NO_COLOR": "1"},
+            command, cwd=self.checkout, env=self.rehearsal_environment() | {"NO_COLOR": "1"},
             stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True,
         ) as process:  # fmt: skip
             os.close(theirs)
@@ -147,7 +147,7 @@ class Operator:
                 subprocess.run(["pkill", "-KILL", "--session", str(process.pid)], check=False)
                 os.close(ours)
 
-    def led(self) -> dict[str, str]:
+    def rehearsal_environment(self) -> dict[str, str]:
         """Return an environment that targets the rehearsal, starting the rehearsal if needed."""
         home = Home(self.home)
         if not serve.serving(home):
@@ -156,20 +156,20 @@ class Operator:
 
     def _run(
         self, command: tuple[str, ...], environment: dict[str, str], typed: str = ""
-    ) -> Answer:
+    ) -> CommandResult:
         done = subprocess.run(
             command, cwd=self.checkout, env=environment, capture_output=True, text=True,
             timeout=1800, input=typed, check=False,
         )  # fmt: skip
         # These lines depend on the machine's load. tests/ops/test_waits.py covers them.
         errors = re.sub(r"(?m)^Waiting for .* …\n", "", done.stderr)
-        return Answer(done.returncode, done.stdout, errors)
+        return CommandResult(done.returncode, done.stdout, errors)
 
     def must(self, *command: str, typed: str = "", **environment: str) -> str:
         """Run a command, assert that it succeeds, and return its output."""
-        answer = self.run(*command, typed=typed, **environment)
-        assert answer.code == 0, f"{' '.join(command)} ended with {answer.code}:\n{answer.text}"
-        return answer.text
+        result = self.run(*command, typed=typed, **environment)
+        assert result.code == 0, f"{' '.join(command)} ended with {result.code}:\n{result.text}"
+        return result.text
 
     def up(self, **environment: str) -> str:
         return self.must("pulumi", "up", "--yes", "--skip-preview", **environment)
@@ -183,8 +183,8 @@ class Operator:
         return {operation: sorted(names) for operation, names in steps.items()}
 
     def output(self, name: str) -> Any:
-        answer = self.run("pulumi", "stack", "output", name, "--show-secrets", "--json")
-        return json.loads(answer.out)
+        result = self.run("pulumi", "stack", "output", name, "--show-secrets", "--json")
+        return json.loads(result.out)
 
     def revisions(self) -> list[dict[str, Any]]:
         """Return the history, oldest first, by running the commands in docs/audit.md."""
@@ -222,7 +222,7 @@ class Operator:
             assert (server["ipv4"], server["ipv6"]) == (before[name]["ipv4"], before[name]["ipv6"])
         return {name for name, server in after.items() if server["id"] != before[name]["id"]}
 
-    def kubectl(self, kubeconfig: str, *words: str) -> Answer:
+    def kubectl(self, kubeconfig: str, *words: str) -> CommandResult:
         """Run kubectl with this kubeconfig."""
         file = self.home / "somebodys-kubeconfig"
         file.write_text(kubeconfig)
@@ -230,8 +230,8 @@ class Operator:
 
     def refusal(self, kubeconfig: str) -> str:
         """Return the error from listing secrets with this kubeconfig, or "" if it succeeds."""
-        answer = self.kubectl(kubeconfig, "get", "secrets", "--all-namespaces")
-        return answer.err if answer.code else ""
+        result = self.kubectl(kubeconfig, "get", "secrets", "--all-namespaces")
+        return result.err if result.code else ""
 
     def ready_nodes(self, context: str = "honeydue-1") -> list[str]:
         """Return the Ready nodes, as reported by the API server of this kubeconfig context."""

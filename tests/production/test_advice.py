@@ -49,17 +49,20 @@ def test_advice_for_lost_servers_works(operator: Operator, user: User, lost: int
 
 
 def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) -> None:
-    server = f"{operator.led()['HCLOUD_ENDPOINT']}/servers/{operator.servers()[NODES[1]]['id']}"
+    endpoint = operator.rehearsal_environment()["HCLOUD_ENDPOINT"]
+    server = f"{endpoint}/servers/{operator.servers()[NODES[1]]['id']}"
     credentials = {"Authorization": "Bearer any"}
     httpx.post(f"{server}/actions/poweroff", headers=credentials).raise_for_status()
     follow(operator, user)
 
 
 @pytest.mark.parametrize(
-    "by_hand", ["delete ingress --all", "rollout pause deploy/api", "cordon honeydue-2"]
+    "manual_change", ["delete ingress --all", "rollout pause deploy/api", "cordon honeydue-2"]
 )
-def test_advice_for_a_manual_change_works(operator: Operator, user: User, by_hand: str) -> None:
-    operator.must("kubectl", "-n", "honeydue", *by_hand.split())
+def test_advice_for_a_manual_change_works(
+    operator: Operator, user: User, manual_change: str
+) -> None:
+    operator.must("kubectl", "-n", "honeydue", *manual_change.split())
     time.sleep(3)  # Wait for Traefik to see the change.
     follow(operator, user)
 
@@ -70,9 +73,9 @@ def test_advice_for_a_release_that_is_broken_behind_its_health_check_works(
     operator.rehearsal("behave", "api", "answers-500")
     print(operator.must(*OPS, "deploy", "--yes"))
     operator.rehearsal("behave", "api", "ok")
-    assert {user.ask("api.honeydue.test", path="/api/tasks").status_code for _ in range(20)} == {
-        500
-    }
+    assert {
+        user.request("api.honeydue.test", path="/api/tasks").status_code for _ in range(20)
+    } == {500}
     follow(operator, user)
 
 

@@ -35,17 +35,17 @@ class Day:
     commit: str = ""
 
     def rehearsal(self, *words: str) -> None:
-        answer = self.operator.rehearsal(*words)
-        assert answer.code == 0, answer.text
+        result = self.operator.rehearsal(*words)
+        assert result.code == 0, result.text
 
     def call_from(self, address: str) -> None:
         serve.control(serve.place(Home(self.operator.home)).cloudflare, "PUT", f"/caller/{address}")
 
     def paste(self, command: str) -> tuple[int, str]:
-        answer = self.operator.run(*_shell(command), **self.shell)
-        print(f"$ {command}\n{answer.text}")
-        assert "Traceback" not in answer.text
-        return answer.code, answer.text
+        result = self.operator.run(*_shell(command), **self.shell)
+        print(f"$ {command}\n{result.text}")
+        assert "Traceback" not in result.text
+        return result.code, result.text
 
     def recover(self) -> None:
         """Paste the first command of the printed fix, until a command succeeds."""

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.images, pytest.mark.long]
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """This test has its own production."""
 
 
@@ -52,8 +52,8 @@ def test_a_browser_submits_a_login_form_at_the_printed_url(tmp_path: Path) -> No
     services: Any = {"absent": {"image": f"localhost:1/absent@sha256:{'0' * 64}"}}
     operator.edit("honeydue:services", lambda _: services)
     try:
-        answer = operator.rehearsal("--images")
-        assert re.search("Simulated +absent:", answer.out), answer.text
+        result = operator.rehearsal("--images")
+        assert re.search("Simulated +absent:", result.out), result.text
         image = {"image": publish(node_images(Home(operator.home)) / "python:1.tar")}
         trial = yaml.safe_load((ROOT / "examples/Pulumi.trial.yaml").read_text())["config"]
         services["hello"] = trial["honeydue:services"]["hello"] | image
@@ -61,10 +61,10 @@ def test_a_browser_submits_a_login_form_at_the_printed_url(tmp_path: Path) -> No
         command = ["python", "-c", Path(__file__).with_name("login_page.py").read_text()]
         services["admin"] = image | {"entrypoint": command, "port": 8000, "hosts": ["admin"]}
         operator.edit("honeydue:services", lambda _: services)
-        answer = operator.rehearsal()
-        print(answer.text)
-        assert re.search("Simulated +absent:", answer.out)
-        (port,) = re.findall(r"http://admin\.localhost:(\d+)", answer.out)
+        result = operator.rehearsal()
+        print(result.text)
+        assert re.search("Simulated +absent:", result.out)
+        (port,) = re.findall(r"http://admin\.localhost:(\d+)", result.out)
         hello = httpx.get(
             f"http://127.0.0.1:{port}", headers={"Host": f"honeydue.localhost:{port}"}
         )

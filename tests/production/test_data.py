@@ -28,11 +28,11 @@ def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) 
     operator.must("pulumi", "config", "set", *setting, typed="changed-this-morning")
     (operator.home / "app/migration.sql").touch()
     images.commit(Home(operator.home), "A migration")
-    answer = operator.run(*OPS, "deploy", "--yes")
+    result = operator.run(*OPS, "deploy", "--yes")
     rules.write_text("local all all trust\n")
     server.admin("SELECT pg_reload_conf()")
-    assert answer.code == 0, answer.text
-    assert "database: store" in answer.out
+    assert result.code == 0, result.text
+    assert "database: store" in result.out
     assert re.search(r"ago .* before \w{7}\n.* by hand", operator.must(*DATABASE))
 
 

@@ -14,8 +14,8 @@ def test_a_new_token_overwrites_a_manually_edited_secret(operator: Operator) -> 
     create = (
         "create secret docker-registry gitea-credentials --docker-username=a --docker-password=b"
     )
-    by_hand = f"kubectl -n honeydue {create} --dry-run=client -o yaml | kubectl apply -f -"
-    operator.must("sh", "-c", by_hand)
+    manual = f"kubectl -n honeydue {create} --dry-run=client -o yaml | kubectl apply -f -"
+    operator.must("sh", "-c", manual)
     operator.must(*SET, "--secret", "docker:registryAuth[0].password", typed="a-newer-token")
     operator.up()
     operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")

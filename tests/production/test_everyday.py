@@ -24,7 +24,7 @@ from tests.production.test_table import (
     change,
     commit_web,
     objects,
-    said,
+    output_of,
     templates,
 )
 from tests.production.user import User
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.cluster
 
 PAGE: Final = (ROOT / "docs/book/11-everyday-tasks.md").read_text()
 LINES: Final = re.findall(r"(?m)^\| .* \| `(.*)` \|$", PAGE.partition("## Not offered")[0])
-ROWS: Final = [line for line in LINES if re.match(r"\w+: ", line)]
+SERVICE_LINES: Final = [line for line in LINES if re.match(r"\w+: ", line)]
 PSQL: Final = (*OPS, "database", "psql")
 USERS: Final = "anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="  # Her password is "secret".
 ANNA: Final = {"Authorization": f"Basic {base64.b64encode(b'anna:secret').decode()}"}
@@ -52,10 +52,10 @@ def runs(operator: Operator) -> list[str]:
 
 
 def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: User) -> None:
-    answer = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
-    assert (answer.code, answer.out) == (0, "42\na\n"), answer.text
-    answer = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
-    assert answer.code == 3, answer.text
+    result = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
+    assert (result.code, result.out) == (0, "42\na\n"), result.text
+    result = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
+    assert result.code == 3, result.text
     with operator.terminal(*PSQL) as terminal:
         output = terminal.wait_for("If you don't see a prompt")
         output += terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
@@ -73,11 +73,11 @@ def test_logs_and_status_show_the_requests_without_their_queries(
         pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
     step = f"step{len(query)}"
     for number in range(6):  # The edge sends each request to a different node.
-        user.ask(API, path=f"/{step}-{number}{query}")
-    answer = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
-    assert answer.code == 0, answer.text
-    assert "Rotated log files" in answer.err, "it says what it has not read"
-    lines = answer.out.splitlines()
+        user.request(API, path=f"/{step}-{number}{query}")
+    result = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
+    assert result.code == 0, result.text
+    assert "Rotated log files" in result.err, "it says what it has not read"
+    lines = result.out.splitlines()
     assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
@@ -106,14 +106,16 @@ def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
 ) -> None:
     command = (*PSQL, "--", "-c", "SELECT 'begun'", "-c", "SELECT pg_sleep(3000)")
     streams: Any = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "text": True}
-    with subprocess.Popen(command, cwd=operator.checkout, env=operator.led(), **streams) as process:
+    with subprocess.Popen(
+        command, cwd=operator.checkout, env=operator.rehearsal_environment(), **streams
+    ) as process:
         try:
             assert any("begun" in line for line in process.stdout or ())
             operator.rehearsal("behave", "admin", "ok", "63")
-            said(operator, *DEPLOY)
+            output_of(operator, *DEPLOY)
             pod = runs(operator)[0]
             assert f"in progress  the pod {pod}" in re.sub(
-                "  +", "  ", said(operator, *OPS, "status")
+                "  +", "  ", output_of(operator, *OPS, "status")
             )
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
             path = f"/api/v1/namespaces/honeydue/pods/{pod}/eviction"
@@ -126,7 +128,7 @@ def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
             process.send_signal(signal.SIGINT)
         assert process.wait() == 130
     user.soon(lambda: not runs(operator))
-    said(operator, *ROLLBACK)
+    output_of(operator, *ROLLBACK)
 
 
 @pytest.mark.long
@@ -148,13 +150,13 @@ def test_an_invalid_middleware_changes_no_service_or_route(
     file = operator.checkout / STACK_FILE
     settings, before = file.read_text(), production()
     change(operator, {"api": {"middlewares": [middleware], "environment": {"TRIAL": "on"}}})
-    with user.requesting_continuously() as answers:
-        text = said(operator, *DEPLOY, operator.settings()["honeydue:release"], code=1)
+    with user.requesting_continuously() as responses:
+        text = output_of(operator, *DEPLOY, operator.settings()["honeydue:release"], code=1)
     assert "Traefik rejected honeydue:services.api.middlewares[0]" in text
     assert cause in text
     assert "Traceback" not in text
     assert production() == before
-    assert {status for _, status in answers} == {200}
+    assert {status for _, status in responses} == {200}
     assert not objects(operator, "ingressroutes")
     file.write_text(settings)
     operator.up()
@@ -167,7 +169,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
     ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
     operator.rehearsal("behave", "admin", "ok", "11")  # a commit to deploy and roll back
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
-    for line in (line for line in LINES if line not in ROWS):
+    for line in (line for line in LINES if line not in SERVICE_LINES):
         folder = tmp_path if line.startswith("ops") else operator.checkout
         typed = re.sub("^(ops deploy|ops rollback)$", r"\1 --yes", line)
         typed = re.sub("^make", f"HOME={tmp_path} make -o .venv/.set-up", typed)
@@ -200,38 +202,41 @@ def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: 
     commit_web(operator, "first")
     for name, value in (("SMS_KEY", "a-key"), ("NPM_TOKEN", "a-token"), ("ADMIN_USERS", USERS)):
         set_secret(operator, name, value)
-    for line in ROWS:
-        row = yaml.safe_load(line.replace("…", "1f" * 32))
-        operator.edit(SERVICES, lambda table, row=row: merged(table, row))
-    with user.requesting_continuously() as answers:
-        said(operator, *DEPLOY)
-    assert {status for when, status in answers if API in when} == {200}
-    assert {status for when, status in answers if ADMIN in when} == {200, 401}
+    for line in SERVICE_LINES:
+        service = yaml.safe_load(line.replace("…", "1f" * 32))
+        operator.edit(SERVICES, lambda services, service=service: merged(services, service))
+    with user.requesting_continuously() as responses:
+        output_of(operator, *DEPLOY)
+    assert {status for when, status in responses if API in when} == {200}
+    assert {status for when, status in responses if ADMIN in when} == {200, 401}
     assert templates(operator).keys() >= {"pdf", "web"}
-    assert "401 after" in said(operator, *OPS, "status")
+    assert "401 after" in output_of(operator, *OPS, "status")
     assert operator.changes() == {}
 
     assert user.statuses(6, ADMIN) == {401}
-    assert user.ask(ADMIN, **ANNA).status_code == 200
-    assert user.ask("www.honeydue.test", path="/a").headers["Location"] == "https://honeydue.test/a"
+    assert user.request(ADMIN, **ANNA).status_code == 200
+    assert (
+        user.request("www.honeydue.test", path="/a").headers["Location"]
+        == "https://honeydue.test/a"
+    )
     # A forged X-Forwarded-For header must not bypass the rate limit.
     statuses = [
-        user.ask(API, "POST", "/api/auth/login", **{"X-Forwarded-For": f"192.0.2.{number}"})
+        user.request(API, "POST", "/api/auth/login", **{"X-Forwarded-For": f"192.0.2.{number}"})
         for number in range(30)
     ]
     assert [statuses[0].status_code, statuses[-1].status_code] == [200, 429]
-    for answer in (statuses[0], user.ask(API)):
-        assert answer.status_code == 200
-        assert answer.headers["Strict-Transport-Security"] == "max-age=31536000"
+    for response in (statuses[0], user.request(API)):
+        assert response.status_code == 200
+        assert response.headers["Strict-Transport-Security"] == "max-age=31536000"
 
     commit_web(operator, "second")
-    said(operator, *DEPLOY, "--service", "web")
-    said(operator, *ROLLBACK)
+    output_of(operator, *DEPLOY, "--service", "web")
+    output_of(operator, *ROLLBACK)
     change(operator, {"admin": {"middlewares": []}})
-    assert "will lose its password" in said(operator, *DEPLOY, code=1)
-    said(operator, *DEPLOY, "--allow-danger")
+    assert "will lose its password" in output_of(operator, *DEPLOY, code=1)
+    output_of(operator, *DEPLOY, "--allow-danger")
     user.soon(lambda: user.statuses(6, ADMIN) == {200})
-    said(operator, *ROLLBACK)
+    output_of(operator, *ROLLBACK)
     user.soon(lambda: user.statuses(6, ADMIN) == {401})
     file.write_text(settings)
     operator.up()

@@ -23,7 +23,7 @@ from tests.production.test_table import (
     change,
     migrations,
     objects,
-    said,
+    output_of,
     templates,
 )
 from tests.production.user import User, repeating
@@ -33,7 +33,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -50,7 +50,7 @@ def paste(operator: Operator, pattern: str, text: str) -> str:
     for command in commands:
         words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
         prompts = command.startswith(("ops", "pulumi up"))
-        output += said(operator, *words, *(["--yes"] if prompts else []))
+        output += output_of(operator, *words, *(["--yes"] if prompts else []))
     return output
 
 
@@ -62,12 +62,12 @@ def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: 
     operator.must(*KUBECTL, "scale", "deploy/worker", "--replicas=0")
     operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
     for options in (["--target=**:Firewall::**"], []):
-        assert "worker has drifted" in said(operator, *UP, *options)
+        assert "worker has drifted" in output_of(operator, *UP, *options)
         assert objects(operator, "deployments")["worker"]["spec"]["replicas"] == 0
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
-    assert "DANGER: a manual change to worker" in said(operator, *DEPLOY, code=1)
+    assert "DANGER: a manual change to worker" in output_of(operator, *DEPLOY, code=1)
     operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
-    paste(operator, "fix +(ops .*)", said(operator, *OPS, "status", code=1))
+    paste(operator, "fix +(ops .*)", output_of(operator, *OPS, "status", code=1))
     assert available(operator, "worker") == 1
     _, targeted, infrastructure, repair = operator.revisions()
     assert targeted["resources"] == ["hcloud:Firewall nodes-firewall"]
@@ -78,10 +78,10 @@ def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: 
 def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Operator) -> None:
     good = operator.settings()["honeydue:release"]
     operator.rehearsal("behave", "admin", "ok", "1")
-    said(operator, *DEPLOY)
-    said(operator, *ROLLBACK)
+    output_of(operator, *DEPLOY)
+    output_of(operator, *ROLLBACK)
     operator.must(*SET, "honeydue:database.directHost", "direct.honeydue.test")
-    paste(operator, "only the settings: (.*)", said(operator, *DEPLOY, code=1))
+    paste(operator, "only the settings: (.*)", output_of(operator, *DEPLOY, code=1))
     bad, _, settings = operator.revisions()[-3:]
     assert bad["status"] == "rolled-back"
     assert (settings["commit"], settings["changed"]) == (good, ["database.directHost"])
@@ -93,7 +93,7 @@ def test_a_restore_to_another_server_switches_the_backups_and_the_migration(
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "SET", "session", "7")
     restore = ("restore", "latest", "restored", "--server", "pg2.honeydue.test", "--yes")
-    advice = said(operator, *OPS, "database", *restore)
+    advice = output_of(operator, *OPS, "database", *restore)
     assert "preDeploy of api will run" in paste(operator, r"(?m)^  ((?:pulumi|kubectl) .*)", advice)
     assert migrations(operator)
     login = objects(operator, "secrets")["database-login"]["data"]
@@ -108,15 +108,17 @@ def test_a_rollback_keeps_the_secret_and_the_database_of_a_half_finished_deploy(
     operator.must(*SET, "honeydue:environment.POSTGRES_DB", "repaired")
     operator.must(*SET, "--secret", "honeydue:secrets.B2_APP_KEY", typed="a-rotated-secret")
     set_commit(operator, "worker", "crashes")
-    said(operator, *UP, code=1)
+    output_of(operator, *UP, code=1)
     api = templates(operator)["api"]
-    refusal = said(operator, *ROLLBACK, code=1)
+    refusal = output_of(operator, *ROLLBACK, code=1)
     assert "secrets.B2_APP_KEY will return to an earlier value" in refusal
     assert "the database will change" in refusal
     paste(operator, "ops rollback .*--code-only.*", refusal)
     assert templates(operator)["api"] == api
     assert available(operator, "worker") == 1
-    assert re.search(r"(?s)rollback +deployed.*deploy +failed", said(operator, *OPS, "releases"))
+    assert re.search(
+        r"(?s)rollback +deployed.*deploy +failed", output_of(operator, *OPS, "releases")
+    )
 
 
 def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_backup(
@@ -124,14 +126,14 @@ def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_
 ) -> None:
     image = templates(operator)["api"]["spec"]["containers"][0]["image"]
     set_commit(operator, "api", "ok", "2")  # The worker still crashes.
-    said(operator, *UP, code=1)
+    output_of(operator, *UP, code=1)
     backup = operator.revisions()[-1]["backup"]
     old_api = Home(operator.home).clouds / "images" / f"{image.partition('@')[2]}.failure"
     old_api.write_text("rehearsal: crashes")  # It cannot start on the new schema.
-    failure = said(operator, *ROLLBACK, code=4)
+    failure = output_of(operator, *ROLLBACK, code=4)
     assert f"ran a migration, which will not be reverted. Backup {backup}" in failure
     assert available(operator, "worker") == 1
-    status = said(operator, *OPS, "status", code=1)
+    status = output_of(operator, *OPS, "status", code=1)
     assert f"ops database restore {backup}" in status
     assert "ops rollback" not in failure + status
     switch = paste(operator, r"(?m)^ +((?:pulumi|ops) .*)", failure)
@@ -147,7 +149,7 @@ def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password
         user.soon(lambda: user.statuses(host=host) == {404})
         seen: set[int] = set()
         with repeating(lambda: seen.update(user.statuses(1, host)), pause=0.2):
-            said(operator, *command)
+            output_of(operator, *command)
         return seen | user.statuses(1, host)
 
     user, host = User(operator), "admin.honeydue.test"
@@ -163,4 +165,4 @@ def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password
     no_password = json.dumps({"spec": {"basicAuth": {"secret": "missing"}}})
     operator.must(*KUBECTL, "patch", "middleware", middleware, "--type=merge", "-p", no_password)
     assert statuses_during(*OPS, "repair", "--yes") == {404, 401}
-    assert "warning" not in said(operator, "pulumi", "preview", "--expect-no-changes")
+    assert "warning" not in output_of(operator, "pulumi", "preview", "--expect-no-changes")

@@ -55,13 +55,13 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
     before = operator.settings()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
     operator.rehearsal("behave", "api", "crashes")
-    answer = operator.run(*OPS, "deploy", "--yes")
+    result = operator.run(*OPS, "deploy", "--yes")
     operator.rehearsal("behave", "api", "ok")
-    print(answer.text)
-    assert answer.code == 3
-    assert len(answer.text.splitlines()) <= 36, "it fits on a screen"
-    assert "| panic: this commit crashes" in answer.text
-    assert f"({before['honeydue:release']}), the same release" in answer.out.splitlines()[-1]
+    print(result.text)
+    assert result.code == 3
+    assert len(result.text.splitlines()) <= 36, "it fits on a screen"
+    assert "| panic: this commit crashes" in result.text
+    assert f"({before['honeydue:release']}), the same release" in result.out.splitlines()[-1]
     assert operator.settings()["honeydue:environment"]["EMAIL_PORT"] == 2525
     operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
     assert operator.changes() == {}
@@ -70,16 +70,16 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
 @pytest.mark.gate
 def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) -> None:
     server = Postgres(operator.home / "database")
-    server.ask("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
+    server.query("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
     assert "stored" in operator.must(*DATABASE, "backup")
     operator.kill_at("fetch", *DATABASE, "verify")
     assert "restored 1 tables with 1000 rows" in operator.must(*DATABASE, "verify")
     assert re.search("backups +backup .* ago, restore test .* ago", operator.must(*OPS, "status"))
-    server.ask("DELETE FROM people")
+    server.query("DELETE FROM people")
     restore = (*DATABASE, "restore", "latest", "honeydue_2", "--yes")
     change, deploy = map(shlex.split, re.findall("pulumi .*", operator.must(*restore)))
-    assert server.ask("SELECT count(*) FROM people", database="honeydue_2") == "1000"
-    assert server.ask("SELECT count(*) FROM people") == "0", "the live database is unchanged"
+    assert server.query("SELECT count(*) FROM people", database="honeydue_2") == "1000"
+    assert server.query("SELECT count(*) FROM people") == "0", "the live database is unchanged"
     refused = operator.run(*restore)
     assert "already exists" in refused.err
     assert "fix: choose another name" in refused.err

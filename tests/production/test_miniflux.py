@@ -20,7 +20,7 @@ from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
 from tests.production.operator import OPS, ROOT, Operator
 from tests.production.test_everyday import USERS, set_secret
-from tests.production.test_table import DEPLOY, SERVICES, change, said, templates
+from tests.production.test_table import DEPLOY, SERVICES, change, output_of, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
@@ -31,14 +31,14 @@ DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/b
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
 
 
-def table_of_the_book(image: str) -> dict[str, Any]:
+def documented_services(image: str) -> dict[str, Any]:
     page = (ROOT / "docs/book/06-services.md").read_text()
     (block,) = (
         block for block in re.findall(r"(?s)```yaml\n(.*?)```", page) if "miniflux" in block
     )
-    table: dict[str, Any] = yaml.safe_load(block)[SERVICES]
-    table["miniflux"]["image"] = image
-    return table
+    services: dict[str, Any] = yaml.safe_load(block)[SERVICES]
+    services["miniflux"]["image"] = image
+    return services
 
 
 def push(operator: Operator, folder: Path) -> str:
@@ -58,7 +58,7 @@ def set_database(operator: Operator, name: str) -> None:
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """This test has its own production."""
 
 
@@ -72,8 +72,8 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
         operator.edit(f"honeydue:{setting}", lambda _: {})
     operator.edit(SERVICES, lambda _: {"none": {"image": f"none@sha256:{'0' * 64}", "replicas": 0}})
     try:
-        answer = operator.rehearsal("--images")
-        assert answer.code == 0, answer.text
+        result = operator.rehearsal("--images")
+        assert result.code == 0, result.text
         yield operator
     finally:
         operator.rehearsal("reset")
@@ -82,23 +82,23 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
 def test_miniflux_starts_only_after_its_migration(
     operator: Operator, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    table = table_of_the_book(push(operator, tmp_path_factory.mktemp("miniflux")))
-    pre_deploy_job = table["miniflux"].pop("preDeploy")
-    operator.edit(SERVICES, lambda _: table)
+    services = documented_services(push(operator, tmp_path_factory.mktemp("miniflux")))
+    pre_deploy_job = services["miniflux"].pop("preDeploy")
+    operator.edit(SERVICES, lambda _: services)
     set_database(operator, "honeydue")
-    assert "database schema is not up to date" in said(operator, *DEPLOY, code=3)
+    assert "database schema is not up to date" in output_of(operator, *DEPLOY, code=3)
 
-    operator.edit(SERVICES, lambda _: table)
+    operator.edit(SERVICES, lambda _: services)
     change(operator, {"miniflux": {"preDeploy": pre_deploy_job}})
     set_database(operator, "missing")
-    failed = said(operator, *DEPLOY, code=3)
+    failed = output_of(operator, *DEPLOY, code=3)
     assert re.search(r'(?s)preDeploy of miniflux failed.*"missing" does not exist', failed)
     assert "canary-password" not in failed
     assert "miniflux" not in templates(operator)
 
     set_database(operator, "honeydue")
-    said(operator, *DEPLOY)
-    assert "Sign In - Miniflux" in User(operator).ask("news.honeydue.test").text
+    output_of(operator, *DEPLOY)
+    assert "Sign In - Miniflux" in User(operator).request("news.honeydue.test").text
     assert templates(operator).keys() == {"miniflux"}, "no Redis"
     (container,) = templates(operator)["miniflux"]["spec"]["containers"]
     assert "Ref" not in json.dumps([container["env"], container.get("envFrom")]), "only the file"
@@ -108,7 +108,7 @@ def test_miniflux_starts_only_after_its_migration(
     kubectl = ("kubectl", "-n", "honeydue")
     operator.must(*kubectl, "create", "job", "now", "--from=cronjob/cleanup")
     operator.must(*kubectl, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
-    assert re.search("cleanup +succeeded", said(operator, *OPS, "status"))
+    assert re.search("cleanup +succeeded", output_of(operator, *OPS, "status"))
 
 
 def use_it(operator: Operator) -> None:
@@ -120,18 +120,18 @@ def use_it(operator: Operator) -> None:
         text = terminal.wait_for("Created new admin user", typed="her-password\r")
         assert terminal.process.wait() == 0
     assert "her-password" not in text
-    answer = operator.run(*run, "/usr/bin/miniflux", "-no-such-flag")
-    assert (answer.code, answer.out.count("not defined: -no-such-flag")) == (2, 1), answer.text
+    result = operator.run(*run, "/usr/bin/miniflux", "-no-such-flag")
+    assert (result.code, result.out.count("not defined: -no-such-flag")) == (2, 1), result.text
     with operator.terminal(*run, "/usr/bin/miniflux", "-version") as terminal:
         assert terminal.wait_for("\n").strip()
         assert terminal.process.wait() == 0
-    assert "cannot be started" in said(operator, *run, "/bin/nothing", code=1)
+    assert "cannot be started" in output_of(operator, *run, "/bin/nothing", code=1)
 
     with user.browser(host) as browser:
         form = re.findall(r'name="(csrf)" value="(.*?)"', browser.get("/").text)
         credentials = {"username": "anna", "password": "her-password", **dict(form)}
         assert browser.post("/login", data=credentials).status_code == 302
-    lines = said(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
+    lines = output_of(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
     assert "username=anna" in lines
 
     set_secret(operator, "API_USERS", USERS)
@@ -140,7 +140,7 @@ def use_it(operator: Operator) -> None:
         {"path": "/login", "rateLimit": {"average": 1, "period": "1h", "burst": 1}},
     ]
     change(operator, {"miniflux": {"middlewares": middlewares}})
-    said(operator, *DEPLOY)
-    assert 'realm="traefik"' in user.ask(host, path="/v1/me").headers["WWW-Authenticate"]
-    assert [user.ask(host, "POST", "/login").status_code for _ in range(12)][-1] == 429
+    output_of(operator, *DEPLOY)
+    assert 'realm="traefik"' in user.request(host, path="/v1/me").headers["WWW-Authenticate"]
+    assert [user.request(host, "POST", "/login").status_code for _ in range(12)][-1] == 429
     assert user.statuses(12, host) == {200}

@@ -32,7 +32,7 @@ STEPS = {  # what `move` prints → the seconds that this step takes
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -48,8 +48,8 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
         file = operator.checkout / name
         file.write_text(file.read_text().replace(wait, none))
     try:
-        answer = operator.rehearsal("old")
-        assert answer.code == 0, answer.text
+        result = operator.rehearsal("old")
+        assert result.code == 0, result.text
         operator.edit("honeydue:cluster", lambda old: {**old, "nodes": old["nodes"][:1]})
         operator.edit("honeydue:secrets", lambda _: {})
         old = operator.home / "old"
@@ -63,7 +63,7 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
 
 def users_are_at(operator: Operator) -> set[str]:
     user = User(operator)
-    return {user.ask(host).headers.get("X-Cluster", "new") for host in HOSTS}
+    return {user.request(host).headers.get("X-Cluster", "new") for host in HOSTS}
 
 
 def sent(operator: Operator) -> list[str]:
@@ -76,8 +76,10 @@ def in_the_old_cluster(operator: Operator, *words: str) -> str:
 
 
 def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> None:
-    def read(row: str, path: str) -> str:
-        return mover.must("kubectl", "-n", "honeydue", "exec", f"deploy/{row}", "--", "cat", path)
+    def read(service: str, path: str) -> str:
+        return mover.must(
+            "kubectl", "-n", "honeydue", "exec", f"deploy/{service}", "--", "cat", path
+        )
 
     lines = read("api", "/proc/1/environ").split("\0")[:-1]
     variables = dict(line.split("=", 1) for line in lines)
@@ -86,12 +88,12 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> 
     assert variables["HOOK_URL"] == "https://api.honeydue.test/hooks"
     assert "AAAA" in read("api", variables["APNS_AUTH_KEY_PATH"])
     output = (mover.home / "init.log").read_text()
-    in_clear = (mover.checkout / STACK_FILE).read_text() + output
+    plaintext = (mover.checkout / STACK_FILE).read_text() + output
     for secret in ("hYv1u8Zr5Qk", "-in-a-configmap", "rehearsal%40", "metrics-token", "{SHA}"):
-        assert secret not in in_clear
-    table = mover.settings()["honeydue:services"]
-    assert {*table} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
-    assert table["api"]["preDeploy"]["command"] == ["migrate", "up"]
+        assert secret not in plaintext
+    services = mover.settings()["honeydue:services"]
+    assert {*services} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
+    assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (mover.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
         *("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")
@@ -103,9 +105,9 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> 
 
 
 def test_move_rejects_the_new_cluster_as_the_old_one(mover: Operator) -> None:
-    for way in ((), ("--back",)):
-        answer = mover.run(*MOVE, *way, str(mover.home / "kubeconfig"))
-        assert "cannot access the old cluster" in answer.err
+    for direction in ((), ("--back",)):
+        result = mover.run(*MOVE, *direction, str(mover.home / "kubeconfig"))
+        assert "cannot access the old cluster" in result.err
 
 
 def test_each_response_difference_blocks_the_move_until_accepted(mover: Operator) -> None:
@@ -142,15 +144,15 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
         mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
         before = users_are_at(mover)
         typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
-        answer = mover.run(*typed)
-        print(move, step, typed, answer.code, answer.text[-700:], flush=True)
-        assert "Traceback" not in answer.text
+        result = mover.run(*typed)
+        print(move, step, typed, result.code, result.text[-700:], flush=True)
+        assert "Traceback" not in result.text
         assert users_are_at(mover) == before, "only `move` moves users"
         section = mover.settings()["honeydue:move"]
         if "pulumi" not in typed and section["users"] != section["worker"]:
-            assert "ops move" in answer.text
+            assert "ops move" in result.text
 
-    with user.requesting_continuously(**CREDENTIALS) as answers:
+    with user.requesting_continuously(**CREDENTIALS) as responses:
         for move in (MOVE, back):
             for step in STEPS:  # Each run resumes the previous, killed one.
                 kill(move, step)
@@ -161,8 +163,8 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
             kill(back, step)
         kill(MOVE, "starting the")
         mover.must(*back)
-    print(len(answers), "requests,", len(user.reminders), "tasks")
-    assert [answer for answer in answers if answer[1] != 200] == []
+    print(len(responses), "requests,", len(user.reminders), "tasks")
+    assert [response for response in responses if response[1] != 200] == []
     user.soon(lambda: {*user.reminders} <= {*sent(mover)})
     assert sorted(sent(mover)) == sorted(user.reminders), "some were sent twice"
 
@@ -173,12 +175,14 @@ def test_the_moved_application_responds_as_before_without_the_old_servers(
     user, file = User(mover), mover.checkout / STACK_FILE
 
     def behaviour() -> list[tuple[int, set[str]]]:
-        answers = [*(user.ask(host) for host in HOSTS), user.ask(ADMIN, **CREDENTIALS)]
-        answers += [user.ask(APP, "GET", path, Cookie=session) for path in ("/me", "/api/health/")]
-        return [(a.status_code, a.headers.keys() & {*SECURITY_HEADERS}) for a in answers]
+        responses = [*(user.request(host) for host in HOSTS), user.request(ADMIN, **CREDENTIALS)]
+        responses += [
+            user.request(APP, "GET", path, Cookie=session) for path in ("/me", "/api/health/")
+        ]
+        return [(a.status_code, a.headers.keys() & {*SECURITY_HEADERS}) for a in responses]
 
-    session, outdated = user.ask(APP, "POST", "/login").text, file.read_text()
-    before, tasks = behaviour(), [user.ask(APP, "POST", "/api/reminders?in=90s").text]
+    session, outdated = user.request(APP, "POST", "/login").text, file.read_text()
+    before, tasks = behaviour(), [user.request(APP, "POST", "/api/reminders?in=90s").text]
     assert [status for status, _ in before] == [200, 200, 401, 200, 200, 200, 200, 200]
     mover.must(*MOVE)
     assert users_are_at(mover) == {"new"}
@@ -189,8 +193,8 @@ def test_the_moved_application_responds_as_before_without_the_old_servers(
     current = file.read_text()
     file.write_text(outdated)
     for typed in (UP, (*OPS, "deploy", "inherited", "--yes")):
-        answer = mover.run(*typed)
-        assert (answer.code != 0, "git pull" in answer.text) == (True, True), answer.text
+        result = mover.run(*typed)
+        assert (result.code != 0, "git pull" in result.text) == (True, True), result.text
     file.write_text(current)
 
     # `status` also checks the old cluster.
@@ -205,7 +209,7 @@ def test_the_moved_application_responds_as_before_without_the_old_servers(
     mover.must(*OPS, "status")
 
     assert mover.rehearsal("lose", "old").code == 0
-    tasks.append(user.ask(APP, "POST", "/api/reminders").text)
+    tasks.append(user.request(APP, "POST", "/api/reminders").text)
     assert behaviour() == before
     user.soon(lambda: {*tasks} <= {*sent(mover)})
     assert [sent(mover).count(task) for task in tasks] == [1, 1]
@@ -225,8 +229,8 @@ def test_moving_back_works_when_the_new_cluster_is_lost(mover: Operator) -> None
     assert mover.rehearsal("old").code == 0
     mover.must(*MOVE)
     mover.rehearsal("lose", "servers")
-    answer = mover.run(*MOVE, "--back")
-    assert "queued tasks were not copied" in answer.err, answer.text
+    result = mover.run(*MOVE, "--back")
+    assert "queued tasks were not copied" in result.err, result.text
     user = User(mover)
-    task = user.ask(API, "POST", "/api/reminders").text
+    task = user.request(API, "POST", "/api/reminders").text
     user.soon(lambda: task in sent(mover))

@@ -20,7 +20,7 @@ OLD = "v1.34.10+k3s1"
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production, which starts on an old K3s version."""
 
 
@@ -28,7 +28,7 @@ def _put_back() -> None:
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator = Operator.in_folder(tmp_path_factory.mktemp("nodes"))
     try:
-        operator.led()
+        operator.rehearsal_environment()
         operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
         operator.up()
         yield operator
@@ -54,7 +54,7 @@ def test_a_k3s_upgrade_of_managers_and_an_agent_resumes_after_a_failure_and_a_ki
 ) -> None:
     assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
     before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         lines(operator, *NODES, agent="honeydue-4")
         operator.up()
         hetzner = serve.place(Home(operator.home)).hcloud
@@ -70,7 +70,7 @@ def test_a_k3s_upgrade_of_managers_and_an_agent_resumes_after_a_failure_and_a_ki
         assert versions(operator) == ["v1.35.8+k3s1"] * 4
         lines(operator, *NODES)
         operator.up()
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert operator.new_since(before) == set()
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
@@ -80,7 +80,7 @@ def test_a_k3s_upgrade_of_managers_and_an_agent_resumes_after_a_failure_and_a_ki
 def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, user: User) -> None:
     before = operator.servers()
     up = ("pulumi", "up", "--yes", "--skip-preview")
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         lines(operator, *NODES, "honeydue-4", "honeydue-5", agent="honeydue-6")
         operator.kill_at("honeydue-5 created", *up)
         operator.must(*OPS, "repair", "--yes")
@@ -90,7 +90,7 @@ def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, us
         lines(operator, *NODES)
         operator.kill_at("removing honeydue-5", *up)
         operator.must(*OPS, "repair", "--yes")
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert operator.servers() == before
     assert operator.ready_nodes() == names_in_dns(operator) == NODES
     assert operator.changes() == {}
@@ -113,9 +113,9 @@ def test_all_managers_can_be_replaced_in_one_up(operator: Operator, user: User) 
 
 def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     before, servers = boots(operator), operator.servers()
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         operator.must(*OPS, "nodes", "restart", "--yes")
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert not boots(operator) & before
     assert operator.servers() == servers
     assert operator.ready_nodes() == names_in_dns(operator) == NODES

@@ -15,29 +15,29 @@ from tests.production.user import User
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 NOBODY: Final = "http://127.0.0.1:1"
-STAND_INS: Final = {"Hetzner": "hcloud", "Cloudflare": "cloudflare"}
+FAKES: Final = {"Hetzner": "hcloud", "Cloudflare": "cloudflare"}
 ADDRESSES: Final = {
     "the registry": {"HONEYDUE_REGISTRY": NOBODY},
     "the bucket": {"HONEYDUE_S3": NOBODY},
     "Docker": {"DOCKER_HOST": "tcp://127.0.0.1:1"},
     "K3s's servers": {"HONEYDUE_K3S": NOBODY},
 }
-PARTIES: Final = (*STAND_INS, *ADDRESSES)
+PARTIES: Final = (*FAKES, *ADDRESSES)
 SET: Final = ("pulumi", "config", "set", "--path")
 NEW_KEYS: Final = ("rebuild", "--new-keys", "--yes", "--stack=rehearsal")
 
 
 @contextmanager
-def away(operator: Operator, *parties: str) -> Iterator[dict[str, str]]:
+def unreachable(operator: Operator, *parties: str) -> Iterator[dict[str, str]]:
     """Make these external services unreachable. Yield the environment variables to use."""
-    vendors = [STAND_INS[party] for party in parties if party in STAND_INS]
+    vendors = [FAKES[party] for party in parties if party in FAKES]
     shell = {name: url for party in parties for name, url in ADDRESSES.get(party, {}).items()}
     if "Docker" in parties:
         docker = operator.home / "no-docker/docker"
         docker.parent.mkdir(exist_ok=True)
         docker.write_text("#!/bin/sh\necho Cannot connect to the Docker daemon >&2; exit 1\n")
         docker.chmod(0o755)
-        shell["PATH"] = f"{docker.parent}:{operator.led()['PATH']}"
+        shell["PATH"] = f"{docker.parent}:{operator.rehearsal_environment()['PATH']}"
     for vendor in vendors:
         operator.rehearsal("refuse", vendor, "unavailable", "--times=5000")
     try:
@@ -56,11 +56,11 @@ def everything(operator: Operator) -> object:
 
 def refuses(operator: Operator, shell: dict[str, str], *command: str) -> None:
     before = everything(operator)
-    answer = operator.run(*OPS, *command, **shell)
-    print(answer.text)
-    assert answer.code == 1
-    assert re.fullmatch(r"error: .*\n(  fix: .*\n)?", answer.err)
-    assert "fix: " in answer.text
+    result = operator.run(*OPS, *command, **shell)
+    print(result.text)
+    assert result.code == 1
+    assert re.fullmatch(r"error: .*\n(  fix: .*\n)?", result.err)
+    assert "fix: " in result.text
     assert everything(operator) == before
 
 
@@ -73,14 +73,14 @@ def test_status_a_variable_change_and_a_rollback_need_no_vendor(
     operator: Operator, user: User
 ) -> None:
     user.soon(lambda: operator.run(*OPS, "status").code == 0)
-    with away(operator, *PARTIES) as shell:
+    with unreachable(operator, *PARTIES) as shell:
         operator.must(*OPS, "status", **shell)
         operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
         output = operator.must(
             *OPS, "deploy", operator.settings()["honeydue:release"], "-y", **shell
         )
         assert variable(operator) == "on"
-        for vendor in STAND_INS:
+        for vendor in FAKES:
             assert sum(vendor in line for line in output.splitlines()) == 1, output
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""
@@ -95,7 +95,7 @@ def test_a_change_that_needs_a_vendor_is_rejected_but_allows_a_rollback(operator
     deployed = file.read_text()
     of_hetzner = ("honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
     of_cloudflare = ("honeydue:services.api.hosts[2]", "new")
-    with away(operator, *PARTIES) as shell:
+    with unreachable(operator, *PARTIES) as shell:
         for setting in (of_hetzner, of_cloudflare):
             file.write_text(deployed)
             operator.must(*SET, *setting)
@@ -111,10 +111,10 @@ def test_a_change_that_needs_a_vendor_is_rejected_but_allows_a_rollback(operator
 
 def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
     operator.rehearsal("behave", "api", "crashes")
-    with away(operator, *STAND_INS, "the bucket") as shell:
-        answer = operator.run(*OPS, "deploy", "--yes", **shell)
+    with unreachable(operator, *FAKES, "the bucket") as shell:
+        result = operator.run(*OPS, "deploy", "--yes", **shell)
     operator.rehearsal("behave", "api", "ok")
-    assert answer.code == 3, answer.text
+    assert result.code == 3, result.text
     assert operator.changes() == {}
 
 
@@ -123,11 +123,11 @@ def test_a_rollback_that_restores_a_host_requires_cloudflare(
 ) -> None:
     operator.must("pulumi", "config", "rm", "--path", "honeydue:services.api.hosts[1]")
     operator.up()
-    with away(operator, *PARTIES) as shell:
-        answer = operator.run(*OPS, "rollback", "--yes", **shell)
-    print(answer.text)
-    assert answer.code == 1
-    assert "Cloudflare must be reachable" in answer.out
+    with unreachable(operator, *PARTIES) as shell:
+        result = operator.run(*OPS, "rollback", "--yes", **shell)
+    print(result.text)
+    assert result.code == 1
+    assert "Cloudflare must be reachable" in result.out
     operator.must(*OPS, "rollback", "--yes")
     user.soon(lambda: user.statuses(host="honeydue.test") == {200})
     assert operator.changes() == {}
@@ -137,13 +137,13 @@ def test_a_rollback_that_restores_a_host_requires_cloudflare(
 def test_no_server_is_reinstalled_while_a_dependency_of_a_new_one_is_down(
     operator: Operator, party: str
 ) -> None:
-    with away(operator, party) as shell:
+    with unreachable(operator, party) as shell:
         refuses(operator, shell, *NEW_KEYS)
 
 
 def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None:
     before = operator.servers()
-    with away(operator, "the bucket", "Docker") as shell:
+    with unreachable(operator, "the bucket", "Docker") as shell:
         operator.must(*OPS, *NEW_KEYS, **shell)
     assert operator.new_since(before) == set()
 
@@ -157,11 +157,11 @@ def test_a_lost_server_allows_a_rollback_and_its_rebuild_needs_only_the_two_vend
     operator.rehearsal("lose", "server", NODES[2])
     operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
     assert operator.run(*OPS, "rebuild", "--yes").code  # Sold out; now removed from the state.
-    with away(operator, *PARTIES) as shell:
+    with unreachable(operator, *PARTIES) as shell:
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""
         assert operator.run(*OPS, "rebuild", "--yes", **shell).code == 1
-    with away(operator, *PARTIES[2:]) as shell:
+    with unreachable(operator, *PARTIES[2:]) as shell:
         operator.must(*OPS, "rebuild", "--yes", **shell)
     assert operator.new_since(before) == {NODES[2]}
     assert operator.changes() == {}

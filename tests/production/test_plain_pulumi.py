@@ -16,14 +16,14 @@ from typing import Final
 import pytest
 
 from tests.production.operator import OPS, STACK_FILE, Operator, audit_commands
-from tests.production.test_outages import PARTIES, away
+from tests.production.test_outages import PARTIES, unreachable
 from tests.production.test_table import (
     DEPLOY,
     ROLLBACK,
     change,
     migrations,
     objects,
-    said,
+    output_of,
     templates,
 )
 
@@ -36,7 +36,7 @@ KUBECTL: Final = ("kubectl", "-n", "honeydue")
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -51,9 +51,9 @@ def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
     operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
     change(operator, {"api": {"replicas": api_replicas}, "admin": {"replicas": 1}})
     try:
-        answer = operator.rehearsal()
-        assert answer.code == 0, answer.text
-        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Fake", answer.out)
+        result = operator.rehearsal()
+        assert result.code == 0, result.text
+        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Fake", result.out)
         yield operator
     finally:
         operator.rehearsal("reset")
@@ -67,7 +67,7 @@ def set_commit(operator: Operator, *behaviour: str) -> None:
 def fails(operator: Operator) -> str:
     """Run an `up` that is recorded as failed, and leaves no pending operation."""
     count = len(operator.revisions())
-    text = said(operator, *UP, code=1)
+    text = output_of(operator, *UP, code=1)
     assert "Traceback" not in text
     assert [revision["status"] for revision in operator.revisions()[count:]] == ["failed"]
     assert "pending_operations" not in operator.must("pulumi", "stack", "export")
@@ -78,11 +78,13 @@ def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migratin
     operator: Operator,
 ) -> None:
     operator.rehearsal("behave", "api", "ok")
-    (command,) = re.findall("To release the checked-out commit: (.*)", said(operator, *PREVIEW))
+    (command,) = re.findall(
+        "To release the checked-out commit: (.*)", output_of(operator, *PREVIEW)
+    )
     operator.must(*shlex.split(command))
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed="a-planted-canary")
-    preview = said(operator, *PREVIEW)
+    preview = output_of(operator, *PREVIEW)
     for line in (
         "commit .* → ",
         "secret +secrets.TRIAL will be added",
@@ -90,7 +92,7 @@ def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migratin
         "restart +api",
     ):
         assert re.search(line, preview)
-    text = said(operator, *UP)
+    text = output_of(operator, *UP)
     assert re.search(r"(?s)api: new pods: \d of 2 ready.*Production runs revision 2", text)
     assert "planted" not in preview + text
     jobs = objects(operator, "jobs")
@@ -105,17 +107,17 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
 ) -> None:
     pods = templates(operator)
     set_commit(operator, "api", "ok", "1")
-    said(operator, *UP)
+    output_of(operator, *UP)
     jobs = migrations(operator)
     file = operator.checkout / STACK_FILE
     text = file.read_text()
     file.write_text("<<<<<<< HEAD: {")
-    with away(operator, *PARTIES) as shell:
-        answer = operator.run(*ROLLBACK, **shell)
+    with unreachable(operator, *PARTIES) as shell:
+        result = operator.run(*ROLLBACK, **shell)
     file.write_text(text)
-    assert templates(operator) == pods, answer.text
+    assert templates(operator) == pods, result.text
     assert migrations(operator) == jobs
-    said(operator, *ROLLBACK, *re.findall(r"then: ops rollback (\d+)", answer.text))
+    output_of(operator, *ROLLBACK, *re.findall(r"then: ops rollback (\d+)", result.text))
     assert operator.changes() == {}
 
 
@@ -125,7 +127,7 @@ def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator
     for _ in range(2):
         assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
     for _ in range(2):
-        assert "the same release as before" in said(operator, *DEPLOY, code=3)
+        assert "the same release as before" in output_of(operator, *DEPLOY, code=3)
         assert templates(operator) == pods
         assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
     set_commit(operator, "worker", "ok")
@@ -151,7 +153,7 @@ def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator
         terminal.wait_for("api: new pods: 0 of 2 ready; Readiness probe failed")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.process.wait(300)
-    said(operator, *ROLLBACK)
+    output_of(operator, *ROLLBACK)
     assert templates(operator) == pods
 
 
@@ -162,28 +164,28 @@ def test_a_release_whose_urls_fail_or_loop_fails(operator: Operator) -> None:
     loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
     change(operator, {"api": {"middlewares": [loop]}})
     assert "it redirects in a loop" in fails(operator)
-    status = said(operator, *OPS, "status", code=1)
+    status = output_of(operator, *OPS, "status", code=1)
     assert "it redirects in a loop" in status
     assert re.findall("fix +(.*)", status)[0] == "ops rollback"
-    said(operator, *ROLLBACK)
+    output_of(operator, *ROLLBACK)
 
 
 def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Operator) -> None:
     operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=1")
     operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
     change(operator, {"admin": {"memory": "400Mi"}})  # an update of the missing object
-    preview = said(operator, *PREVIEW)
+    preview = output_of(operator, *PREVIEW)
     for line in (
         "api will be reverted: it differs in replicas",
         "default-deny will be reverted: it is missing",
         "admin will be reverted: it is missing",
     ):
         assert line in preview
-    said(operator, *UP)
+    output_of(operator, *UP)
     assert objects(operator, "deployments")["api"]["status"]["availableReplicas"] == 2
     assert "400Mi" in str(templates(operator)["admin"])
     assert "default-deny" in objects(operator, "networkpolicies")
-    assert "warning" not in said(operator, *PREVIEW, "--expect-no-changes")
+    assert "warning" not in output_of(operator, *PREVIEW, "--expect-no-changes")
 
 
 def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change(
@@ -192,14 +194,14 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     holder = json.dumps({"title": "nodes upgrade", "user": "anna", "machine": "mac", "process": 1})
     operator.must(*KUBECTL, "create", "configmap", "operation", f"--from-literal=by={holder}")
     operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
-    assert "nodes upgrade, by anna" in said(operator, *UP, code=1)
+    assert "nodes upgrade, by anna" in output_of(operator, *UP, code=1)
     assert "198.51.100.7" not in str(operator.fake_state("hcloud")["firewalls"])
     operator.must(*KUBECTL, "delete", "configmap", "operation")
     operator.rehearsal("refuse", "hcloud", "forbidden", "POST /firewalls*")
-    assert "Traceback" not in said(operator, *UP, "--continue-on-error", code=1)
+    assert "Traceback" not in output_of(operator, *UP, "--continue-on-error", code=1)
     operator.must("kubectl", "cordon", "honeydue-1")
     operator.must(*KUBECTL, "delete", "pod", "-l", "app.kubernetes.io/name=admin")
-    text = said(operator, *UP)
+    text = output_of(operator, *UP)
     operator.must("kubectl", "uncordon", "honeydue-1")
     assert "setting    operator.sshCidrs" in text
     assert "fails, as it did before" in text
@@ -210,21 +212,21 @@ def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) 
     count = len(operator.revisions())
     change(operator, {"worker": {"memory": "400Mi"}})
     for option, statuses in (("--target=**:Firewall::**", []), ("--exclude=**-worker", ["failed"])):
-        assert "nothing was verified" in said(operator, *UP, option)
+        assert "nothing was verified" in output_of(operator, *UP, option)
         assert [revision["status"] for revision in operator.revisions()[count:]] == statuses
 
 
 def test_the_documented_audit_commands_work_without_the_passphrase(
     operator: Operator,
 ) -> None:
-    def ask(block: str) -> str:
+    def run_block(block: str) -> str:
         script = f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}"
         return operator.must("bash", "-c", script)
 
     blocks = [
         re.sub(r"--arg from .*T08:00", "--arg from 2 --arg to 3", b) for b in audit_commands()
     ]
-    _, _, releases, running, ports, people, certificates, in_clear = map(ask, blocks)
+    _, _, releases, running, ports, people, certificates, plaintext = map(run_block, blocks)
     print(running, releases, ports, people, certificates, sep="\n")
     image = templates(operator)["api"]["spec"]["containers"][0]["image"]
     assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
@@ -237,7 +239,7 @@ def test_the_documented_audit_commands_work_without_the_passphrase(
     assert re.search(r"tcp\t22\t.*\t198.51.100.7/32", ports)
     assert people.startswith("operator\tsince 20")
     assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
-    assert in_clear == ""
+    assert plaintext == ""
     assert "planted" not in (operator.checkout / "state.json").read_text()
     operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
-    assert "History::history" in ask(blocks[-1])
+    assert "History::history" in run_block(blocks[-1])

@@ -23,7 +23,7 @@ from rehearsal.registry.service import why_not
 from tests.production.alerts import alerts_since, wait_for_ping
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP
-from tests.production.test_table import ROLLBACK, SERVICES, change, objects, said
+from tests.production.test_table import ROLLBACK, SERVICES, change, objects, output_of
 from tests.production.test_verification import expect_a_rejected_canary
 from tests.production.user import User
 
@@ -34,7 +34,7 @@ REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -47,8 +47,8 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
     change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
     try:
-        answer = operator.rehearsal("--images")
-        assert answer.code == 0, answer.text
+        result = operator.rehearsal("--images")
+        assert result.code == 0, result.text
         yield operator
     finally:
         operator.rehearsal("reset")
@@ -87,16 +87,18 @@ def _is_a_kubelet(process: Path, home: Path) -> bool:
 
 
 def renamed(operator: Operator, **names: str) -> None:
-    operator.edit(SERVICES, lambda table: {names.get(name, name): table[name] for name in table})
+    operator.edit(
+        SERVICES, lambda services: {names.get(name, name): services[name] for name in services}
+    )
 
 
 def test_network_policies_apply_from_a_pods_first_connection(
     operator: Operator,
 ) -> None:
     run = (*OPS, "run", "api", "--")
-    assert "cleanup is done" in said(operator, *run, "cleanup")
+    assert "cleanup is done" in output_of(operator, *run, "cleanup")
     for address in ("admin:80", "db.honeydue.test:6432"):
-        assert "connection refused" in said(operator, *run, "connect", address, code=1)
+        assert "connection refused" in output_of(operator, *run, "connect", address, code=1)
 
 
 def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
@@ -104,18 +106,18 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
 ) -> None:
     user = User(operator)
     with workers_logs(operator) as logs:
-        with user.requesting_continuously("/api/database") as answers:
+        with user.requesting_continuously("/api/database") as responses:
             change(operator, {"api": {"port": 8080, "preDeploy": ["migrate", "up"]}})
             operator.must(*SET, "honeydue:environment.DB_PORT", "6432")
             renamed(operator, worker="jobs", admin="panel")
-            said(operator, *UP)
-        assert [answer for answer in answers if answer[1] != 200] == []
+            output_of(operator, *UP)
+        assert [response for response in responses if response[1] != 200] == []
 
         def sent() -> list[str]:
             return re.findall(r"sent ([\w-]+)", str(logs.copy()))
 
         user.soon(lambda: {*user.reminders} <= {*sent()})
-    print(len(answers), "requests,", len(user.reminders), "tasks")
+    print(len(responses), "requests,", len(user.reminders), "tasks")
     assert sorted(sent()) == sorted(user.reminders)
     old, new = ([datetime.fromisoformat(line.split()[0]) for line in log] for log in logs.values())
     assert max(old) < min(new), "two workers ran at once"
@@ -144,12 +146,12 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
 
 
 def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator) -> None:
-    with User(operator).requesting_continuously("/api/database") as answers:
+    with User(operator).requesting_continuously("/api/database") as responses:
         change(operator, {"api": {"port": 9000}})
         operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # a closed port
-        assert "7432: connect: connection refused" in said(operator, *UP, code=1)
-        said(operator, *ROLLBACK)
-    assert [answer for answer in answers if answer[1] != 200] == []
+        assert "7432: connect: connection refused" in output_of(operator, *UP, code=1)
+        output_of(operator, *ROLLBACK)
+    assert [response for response in responses if response[1] != 200] == []
 
 
 def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: Operator) -> None:
@@ -161,7 +163,7 @@ def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: 
     images.commit(home, "Break the first page")
     operator.must("pulumi", "config", "set", "honeydue:release", images.release(home))
     assert "listens at" in expect_a_rejected_canary(operator, "/")
-    said(operator, *ROLLBACK)
+    output_of(operator, *ROLLBACK)
 
 
 def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: Operator) -> None:
@@ -173,7 +175,7 @@ def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: O
             terminal.wait_for("Startup probe errored")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.process.wait(300)
-    (file,) = re.findall("are saved in (.*)", said(operator, *ROLLBACK))
+    (file,) = re.findall("are saved in (.*)", output_of(operator, *ROLLBACK))
     assert "connection refused" in Path(file).read_text()
 
 
@@ -193,7 +195,7 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
     operator.run(*REDIS, "sh", "-c", script, command)
     User(operator).soon(lambda: redis_status()["restartCount"] > 1)
     operator.edit("honeydue:redis", lambda _: {"memory": "1Gi"})
-    said(operator, *UP)
+    output_of(operator, *UP)
     assert int(operator.must(*REDIS, "redis-cli", "STRLEN", "large")) > 400 * 2**20
     assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
     operator.must(*REDIS, "redis-cli", "DEL", "large")

@@ -24,7 +24,7 @@ OLD: Final = "v1.36.5+k3s1"
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -33,7 +33,7 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator = Operator.in_folder(tmp_path_factory.mktemp("redis"))
     cache.make(*BINARIES.values())
     try:
-        operator.led()
+        operator.rehearsal_environment()
         serve.control(serve.place(Home(operator.home)).hcloud, "POST", "/application")
         operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
         operator.up()
@@ -50,11 +50,11 @@ def redis_pods(operator: Operator) -> list[str]:
 def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator: Operator) -> None:
     user, first = User(operator), redis_pods(operator)
     waiting = [
-        user.ask("api.honeydue.test", "POST", "/api/reminders?in=24h").text for _ in range(9)
+        user.request("api.honeydue.test", "POST", "/api/reminders?in=24h").text for _ in range(9)
     ]
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         operator.must(*OPS, "nodes", "upgrade", "v1.36", "--yes")
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert redis_pods(operator) != first
 
     def sent() -> list[str]:

@@ -16,9 +16,9 @@ pytestmark = pytest.mark.cluster
 
 
 def test_the_first_run_shows_the_plan_the_progress_and_the_status(
-    begun: tuple[Operator, str],
+    first_run: tuple[Operator, str],
 ) -> None:
-    planned, _, rest = begun[1].partition("Deploying (pulumi up)")
+    planned, _, rest = first_run[1].partition("Deploying (pulumi up)")
     created, _, running = rest.partition("Current status")
     assert f"Servers               {', '.join(NODES)}" in planned
     assert re.search(r"The new servers will cost EUR [1-9].* a month", planned)

@@ -21,7 +21,7 @@ with() {{ pulumi config set --plaintext --path "honeydue:$1" "$2"; }}
 NO_PASSPHRASE: Final = "unset PULUMI_CONFIG_PASSPHRASE"
 ELSEWHERE: Final = "export PULUMI_BACKEND_URL=file://$HOME"
 SECOND_STATE: Final = f"{ELSEWHERE}; pulumi stack init --no-select rehearsal"
-SLIPS: Final = {
+MISTAKES: Final = {
     # Invocation and environment
     '"$python" -S -m ops status': "source .venv/bin/activate",
     "ops stauts": "Did you mean 'status'?",
@@ -72,7 +72,7 @@ SLIPS: Final = {
 }
 
 
-@pytest.mark.parametrize("typed", SLIPS)
+@pytest.mark.parametrize("typed", MISTAKES)
 def test_operator_mistakes_get_their_error_message(
     operator: Operator, typed: str, tmp_path: Path
 ) -> None:
@@ -85,7 +85,7 @@ def test_operator_mistakes_get_their_error_message(
     output = operator.run("bash", "-c", SHELL + typed, HOME=str(tmp_path)).text
     file.write_text(settings)
     print(f"$ {typed}\n{output}")
-    assert SLIPS[typed] in output
+    assert MISTAKES[typed] in output
     assert "Traceback" not in output
     assert "in-clear-text" not in output
     assert production() == before

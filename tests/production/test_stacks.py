@@ -19,7 +19,7 @@ API, OTHER = "api.honeydue.test", "api-staging.honeydue.test"
 
 
 def pods(user: User, host: str) -> set[str]:
-    return {user.ask(host).json()["pod"] for _ in range(9)}
+    return {user.request(host).json()["pod"] for _ in range(9)}
 
 
 def test_production_and_staging_do_not_affect_each_other(

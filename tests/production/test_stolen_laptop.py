@@ -64,10 +64,10 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
         token = operator.must("pulumi", "config", "get", f"honeydue:{name}").strip()
         serve.control(port, "DELETE", f"/tokens/{token}")  # The runbook starts by revoking these.
 
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         for line in LINES[:NEW_KEYS]:
             follow(operator, line, tmp_path)
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert "Forbidden" in operator.refusal(stolen)
     written = (tmp_path / ".kube/honeydue-rehearsal.yaml").read_text()
     assert operator.refusal(written) == ""

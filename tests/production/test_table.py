@@ -38,7 +38,7 @@ CHANGES: Final[dict[str, dict[str, Any]]] = {
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production. Each continues from the previous one."""
 
 
@@ -46,8 +46,8 @@ def _put_back() -> None:
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator = Operator.in_folder(tmp_path_factory.mktemp("table"))
     try:
-        answer = operator.rehearsal()
-        assert answer.code == 0, answer.text
+        result = operator.rehearsal()
+        assert result.code == 0, result.text
         operator.must("git", "init", "--quiet", "../web")
         commit_web(operator, "first")
         yield operator
@@ -62,9 +62,9 @@ def commit_web(operator: Operator, text: str) -> None:
     operator.must(*git, "commit", "--quiet", "--no-gpg-sign", "--message", text)
 
 
-def change(operator: Operator, rows: dict[str, Any]) -> None:
+def change(operator: Operator, services: dict[str, Any]) -> None:
     operator.edit(
-        SERVICES, lambda old: old | {name: old.get(name, {}) | rows[name] for name in rows}
+        SERVICES, lambda old: old | {name: old.get(name, {}) | services[name] for name in services}
     )
 
 
@@ -83,41 +83,41 @@ def migrations(operator: Operator) -> set[str]:
     return {jobs[name]["metadata"]["uid"] for name in jobs if "pre-deploy" in name}
 
 
-def said(operator: Operator, *command: str, code: int = 0) -> str:
-    answer = operator.run(*command)
-    print(f"$ {' '.join(command)}\n{answer.text}", flush=True)
-    assert answer.code == code
-    return answer.text
+def output_of(operator: Operator, *command: str, code: int = 0) -> str:
+    result = operator.run(*command)
+    print(f"$ {' '.join(command)}\n{result.text}", flush=True)
+    assert result.code == code
+    return result.text
 
 
 @pytest.mark.parametrize("names", ["web", "agent migration files wishes"])
 def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     operator: Operator, names: str
 ) -> None:
-    table, pods = operator.settings()[SERVICES], templates(operator)
+    services, pods = operator.settings()[SERVICES], templates(operator)
     records = operator.fake_state("cloudflare")["records"].keys()
     only = ("--service", "web") if names == "web" else ()
-    with User(operator).requesting_continuously() as answers:
+    with User(operator).requesting_continuously() as responses:
         for name in names.split():
             change(operator, CHANGES[name])
-        said(operator, *DEPLOY, *only)
+        output_of(operator, *DEPLOY, *only)
         assert templates(operator) != pods
-        said(operator, *ROLLBACK, "--allow-danger")  # The rollback removes a host.
-    assert [answer for answer in answers if answer[1] != 200] == []
-    assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
+        output_of(operator, *ROLLBACK, "--allow-danger")  # The rollback removes a host.
+    assert [response for response in responses if response[1] != 200] == []
+    assert (operator.settings()[SERVICES], templates(operator)) == (services, pods)
     assert operator.fake_state("cloudflare")["records"].keys() == records
     assert operator.changes() == {}
 
 
 def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator) -> None:
     change(operator, CHANGES["web"])
-    said(operator, *DEPLOY, "--allow-danger")  # Its commit was rolled back above.
+    output_of(operator, *DEPLOY, "--allow-danger")  # Its commit was rolled back above.
     for name in CHANGES.keys() - {"web"}:
         change(operator, CHANGES[name])
     operator.rehearsal("lose", "everything")
     operator.run("pulumi", "stack", "init", "rehearsal")
-    assert "preDeploy" in said(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
-    status = said(operator, *OPS, "status")
+    assert "preDeploy" in output_of(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
+    status = output_of(operator, *OPS, "status")
     for line in ("api +4 of 4", "agent +1 of 1", "cleanup +has not", "app.honeydue.test/ +200"):
         assert re.search(line, status)
     assert operator.changes() == {}
@@ -127,7 +127,7 @@ def test_a_failed_migration_changes_no_deployment_and_is_tried_again(operator: O
     pods = templates(operator)
     operator.rehearsal("behave", "api", "job-fails")
     for _ in range(2):
-        assert '| ERROR: relation "reminders"' in said(operator, *DEPLOY, code=3)
+        assert '| ERROR: relation "reminders"' in output_of(operator, *DEPLOY, code=3)
         assert templates(operator) == pods
     assert operator.changes() == {}, "the next `up` does not migrate with the old image"
 
@@ -139,7 +139,7 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     operator.rehearsal("behave", "api", "slow", "40")
     operator.kill_at("preDeploy of api is running |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
-    rolled_back = said(operator, *ROLLBACK, good)
+    rolled_back = output_of(operator, *ROLLBACK, good)
     assert re.search(r"waiting: api-pre-deploy-\w+ is running", rolled_back)
     assert "preDeploy of api is running" not in rolled_back
     assert operator.changes() == {}
@@ -149,8 +149,8 @@ def test_another_repository_is_released_and_rolled_back(operator: Operator) -> N
     first = templates(operator)
     operator.rehearsal("behave", "api", "ok")
     commit_web(operator, "second")
-    said(operator, *DEPLOY, "--service", "web")
+    output_of(operator, *DEPLOY, "--service", "web")
     assert [name for name, pod in templates(operator).items() if pod != first[name]] == ["web"]
-    said(operator, *ROLLBACK, "--code-only")
+    output_of(operator, *ROLLBACK, "--code-only")
     assert templates(operator) == first
     assert operator.changes() == {}

@@ -16,22 +16,24 @@ HOSTS = {"api.honeydue.test": "api", "honeydue.test": "api", "admin.honeydue.tes
 def test_every_public_url_routes_to_the_pods_of_its_service(user: User) -> None:
     for host, service in HOSTS.items():
         user.soon(lambda host=host: user.statuses(6, host) == {200})  # type: ignore[misc]  # bound
-        answer = user.ask(host).json()
-        assert answer["pretended"]
-        assert answer["pod"].startswith(f"{service}-")
-        assert answer["image"].startswith("sha256:")
-    assert user.ask("www.honeydue.test").status_code == 530
-    user.soon(lambda: len({user.ask("api.honeydue.test").json()["pod"] for _ in range(12)}) == 3)
+        response = user.request(host).json()
+        assert response["pretended"]
+        assert response["pod"].startswith(f"{service}-")
+        assert response["image"].startswith("sha256:")
+    assert user.request("www.honeydue.test").status_code == 530
+    user.soon(
+        lambda: len({user.request("api.honeydue.test").json()["pod"] for _ in range(12)}) == 3
+    )
 
 
 @pytest.mark.long
 def test_switching_the_ssl_mode_causes_no_downtime(user: User, operator: Operator) -> None:
     user.soon(lambda: user.statuses(9) == {200})
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         for mode in ("flexible", "strict"):
             operator.edit("honeydue:dns", lambda dns, mode=mode: {**dns, "ssl": mode})
             operator.up()
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
 
 
 @pytest.mark.long
@@ -40,7 +42,7 @@ def test_valid_and_rejected_traefik_changes_cause_no_downtime(
 ) -> None:
     file = operator.checkout / "honeydue/kubernetes/traefik_values.py"
     settings = file.read_text()
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         file.write_text(settings.replace("256Mi", "512Mi", 1))  # the request, and not its limit
         refused = operator.run("pulumi", "up", "--yes", "--skip-preview")
         assert "must be less than or equal to memory limit" in refused.text
@@ -48,7 +50,7 @@ def test_valid_and_rejected_traefik_changes_cause_no_downtime(
         file.write_text(settings.replace("256Mi", "300Mi"))
         assert "ops nodes upgrade" in operator.up()
         operator.must(*OPS, "nodes", "upgrade", "--yes")
-    assert [answer for answer in answers if answer[1] != 200] == []
+    assert [response for response in responses if response[1] != 200] == []
     assert "up to date" in operator.must(*OPS, "nodes", "upgrade", "--yes")
 
 
@@ -61,12 +63,12 @@ def rename(operator: Operator, new: str) -> None:
 def test_a_renamed_host_works_until_it_has_no_record(user: User, operator: Operator) -> None:
     old, new = "admin.honeydue.test", "panel.honeydue.test"
     user.soon(lambda: user.statuses(host=old) == {200})
-    with user.requesting_continuously() as answers:
+    with user.requesting_continuously() as responses:
         rename(operator, new)
-        user.soon(lambda: user.ask(old).status_code == 530)
+        user.soon(lambda: user.request(old).status_code == 530)
     assert user.statuses(host=new) == {200}
-    assert {status for who, status in answers if not who.endswith(old)} == {200}
-    statuses = [status for who, status in answers if who.endswith(old)]
+    assert {status for who, status in responses if not who.endswith(old)} == {200}
+    statuses = [status for who, status in responses if who.endswith(old)]
     # 523: only AAAA records remain, and the fake Cloudflare does not support IPv6.
     assert set(statuses) <= {200, 523, 530}
     assert statuses == sorted(statuses)

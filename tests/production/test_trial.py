@@ -32,7 +32,9 @@ def test_the_trial_works_and_leaves_production_as_it_was(
     (tmp_path / ".ssh/id_ed25519.pub").write_text(
         operator.settings()["honeydue:operator"]["sshPublicKey"]
     )
-    zone = f"{operator.led()['CLOUDFLARE_BASE_URL']}/zones/{'0123456789abcdef' * 2}"
+    zone = (
+        f"{operator.rehearsal_environment()['CLOUDFLARE_BASE_URL']}/zones/{'0123456789abcdef' * 2}"
+    )
     with httpx.Client(base_url=zone, headers={"Authorization": f"Bearer {'c' * 40}"}) as cloudflare:
         for setting, value in (("ssl", "full"), ("min_tls_version", "1.1")):  # not our defaults
             cloudflare.patch(f"/settings/{setting}", json={"value": value}).raise_for_status()
@@ -45,9 +47,9 @@ def test_the_trial_works_and_leaves_production_as_it_was(
                 operator.rehearsal("lose", "server", expected.partition(":")[0])
             words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
             words += [] if {"init", "status", "config"} & {*words} else ["--yes"]
-            answer = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
-            print(f"$ {command}\n{answer.text[-2500:]}")
-            assert (answer.code, expected in answer.text) == (int(is_lost), True)
+            result = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
+            print(f"$ {command}\n{result.text[-2500:]}")
+            assert (result.code, expected in result.text) == (int(is_lost), True)
             for _ in range(3 - nodes) if "init" in words else ():
                 remove = ("config", "rm", "--stack=trial", "--path", "honeydue:cluster.nodes[1]")
                 operator.must("pulumi", *remove, **shell)

@@ -10,8 +10,8 @@ from typing import Final
 import pytest
 
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
-from tests.production.test_outages import away
-from tests.production.test_table import DEPLOY, ROLLBACK, change, migrations, said, templates
+from tests.production.test_outages import unreachable
+from tests.production.test_table import DEPLOY, ROLLBACK, change, migrations, output_of, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -21,7 +21,7 @@ PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """This test has its own production."""
 
 
@@ -53,7 +53,7 @@ def test_an_upgrade_records_the_running_release_without_replacing_building_or_mi
     def lasting() -> object:
         records = operator.fake_state("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        pods = [templates(operator)[row]["spec"] for row in ("api", "worker", "admin")]
+        pods = [templates(operator)[service]["spec"] for service in ("api", "worker", "admin")]
         given = [
             pod["containers"][0].get(key) for pod in pods for key in ("image", "env", "envFrom")
         ]
@@ -62,16 +62,19 @@ def test_an_upgrade_records_the_running_release_without_replacing_building_or_mi
     take_version_2(operator.checkout)
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     try:
-        answer = operator.rehearsal()
-        assert answer.code == 0, answer.text
+        result = operator.rehearsal()
+        assert result.code == 0, result.text
         before = lasting()
         pull(operator.checkout)
         operator.edit("honeydue:preset", lambda _: "honeydue")
-        said(operator, *OPS, "status")
-        assert "record the running release: pulumi up" in said(operator, *DEPLOY, code=1)
-        with away(operator, "Docker") as shell, User(operator).requesting_continuously() as answers:
+        output_of(operator, *OPS, "status")
+        assert "record the running release: pulumi up" in output_of(operator, *DEPLOY, code=1)
+        with (
+            unreachable(operator, "Docker") as shell,
+            User(operator).requesting_continuously() as responses,
+        ):
             operator.up(**shell, HONEYDUE_NO_MIGRATION="1")
-        assert {status for _, status in answers} == {200}
+        assert {status for _, status in responses} == {200}
         assert lasting() == before
         (record,) = operator.revisions()
         assert record["commits"]["api"] == operator.settings()["honeydue:release"]
@@ -79,8 +82,8 @@ def test_an_upgrade_records_the_running_release_without_replacing_building_or_mi
 
         pods = templates(operator)
         operator.rehearsal("behave", "api", "ok")
-        said(operator, *DEPLOY)
-        said(operator, *ROLLBACK)
+        output_of(operator, *DEPLOY)
+        output_of(operator, *ROLLBACK)
         assert templates(operator) == pods
     finally:
         operator.rehearsal("reset")
@@ -97,16 +100,16 @@ def test_the_records_of_6228cac8_become_revisions_and_remain_rollback_targets(
         assert operator.rehearsal().code == 0
         first = templates(operator)
         operator.rehearsal("behave", "api", "ok")
-        said(operator, *DEPLOY)
+        output_of(operator, *DEPLOY)
         before = operator.servers(), templates(operator)
         pull(operator.checkout)
-        fix = re.findall("fix: +(.*)", said(operator, "pulumi", "preview", code=1))[-1]
+        fix = re.findall("fix: +(.*)", output_of(operator, "pulumi", "preview", code=1))[-1]
         operator.must("sh", "-c", fix)
         operator.up()
         assert (operator.servers(), templates(operator)) == before
         assert [one["status"] for one in operator.revisions()] == ["superseded", "deployed"]
         assert operator.changes() == {}
-        said(operator, *ROLLBACK)
+        output_of(operator, *ROLLBACK)
         assert templates(operator) == first
         assert operator.settings()["honeydue:database"]["directHost"] == direct["host"]
     finally:

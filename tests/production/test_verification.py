@@ -14,14 +14,14 @@ import pytest
 
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP, fails, set_commit, small_production
-from tests.production.test_table import ROLLBACK, change, objects, said, templates
+from tests.production.test_table import ROLLBACK, change, objects, output_of, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -40,7 +40,7 @@ def expect_a_rejected_canary(operator: Operator, path: str) -> str:
     assert "in-the-query" not in text
     assert 3 <= len(statuses) - statuses.count(200) <= 15
     assert templates(operator) == pods
-    assert {user.ask("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
+    assert {user.request("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
     return text
 
 
@@ -66,9 +66,9 @@ def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, rec
                 terminal.wait_for("api: canary:")
                 terminal.process.send_signal(signal.SIGINT)
                 assert terminal.process.wait(300)
-    assert "api: paused for a canary" in said(operator, *OPS, "status", code=1)
+    assert "api: paused for a canary" in output_of(operator, *OPS, "status", code=1)
     operator.must(*SET, "honeydue:verifySeconds", "5")
-    text = said(operator, *(UP if recovery == "up" else ROLLBACK))
+    text = output_of(operator, *(UP if recovery == "up" else ROLLBACK))
     assert ("api: too little traffic to judge" in text) == (recovery == "up")
     assert (templates(operator) == pods) == (recovery == "rollback")
     assert not objects(operator, "deployments")["api"]["spec"].get("paused")
@@ -79,7 +79,7 @@ def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator
     set_commit(operator, "worker", "exits", "25")
     text = fails(operator)
     assert "worker: a new pod exited with code 1 during the observation" in text
-    assert "Verification was skipped" in said(operator, *ROLLBACK, "--no-verify")
+    assert "Verification was skipped" in output_of(operator, *ROLLBACK, "--no-verify")
     file = Path(re.findall("logs and events: (.*)", text)[-1])
     assert "fatal: this commit exits after a while" in file.read_text()
     assert file.stat().st_mode & 0o077 == 0
@@ -98,7 +98,7 @@ def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator
 def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator: Operator) -> None:
     set_commit(operator, "api", "answers-500", "2")
     with User(operator).requesting(["/api/tasks/"] * 4 + ["/"] * 36, per_second=10):
-        text = said(operator, *UP)
+        text = output_of(operator, *UP)
     assert re.search(r"Production runs .* api: [1-9]\d* errors in \d+ requests", text)
     assert "errors in" in operator.revisions()[-1]["verification"]
 

@@ -67,12 +67,12 @@ class Gitea:
 @pytest.fixture(scope="module")
 def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gitea]:
     folder, home = tmp_path_factory.mktemp("gitea"), Home(operator.home)
-    led = variables(home)
-    secrets = {name: led.pop(name) for name in SECRETS}
+    rehearsal_environment = variables(home)
+    secrets = {name: rehearsal_environment.pop(name) for name in SECRETS}
     programs = folder / "programs"
     programs.mkdir()
     for name in ("kubectl", "docker", "trivy", "restic"):
-        (programs / name).symlink_to(str(shutil.which(name, path=led["PATH"])))
+        (programs / name).symlink_to(str(shutil.which(name, path=rehearsal_environment["PATH"])))
     # A real runner downloads the official plugins. This one finds them on its PATH.
     plugins = {file.name: file for file in home.pulumi.glob("plugins/*/pulumi-resource-*")}
     for name, plugin in plugins.items():
@@ -85,7 +85,11 @@ def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     )
     (programs / "curl").chmod(0o755)
     own = {"PATH": f"{programs}:{os.environ['PATH']}"}
-    vendors = {name: led[name] for name in led if name not in ("PULUMI_HOME", "PULUMI_STACK")}
+    vendors = {
+        name: rehearsal_environment[name]
+        for name in rehearsal_environment
+        if name not in ("PULUMI_HOME", "PULUMI_STACK")
+    }
     runner = Runner(folder / "runner", {**operator.environment, **vendors, **own})
 
     # Patch the action: Pulumi's release may be unreachable, and this stack is not named prod.

@@ -16,7 +16,7 @@ from rehearsal import images, serve
 from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN
 from tests.production.operator import OPS, ROOT, Operator
-from tests.production.test_table import objects, said, templates
+from tests.production.test_table import objects, output_of, templates
 from tests.production.user import User
 from tests.settings.sample import SSH_KEY
 
@@ -32,7 +32,7 @@ SHELL: Final = (
 
 
 @pytest.fixture(autouse=True)
-def _put_back() -> None:
+def _restore_after_failure() -> None:
     """These tests have their own production."""
 
 
@@ -50,10 +50,10 @@ def test_a_rehearsal_neither_edits_the_stack_file_nor_inherits_credentials(
     file = operator.checkout / "Pulumi.prod.yaml"
     locked = f"{SETTINGS}  honeydue:hcloudToken: {{ secure: {REAL} }}\nencryptionsalt: {REAL}\n"
     file.write_text(locked)
-    answer = operator.rehearsal("--stack", "prod", **dict.fromkeys(SHELL, REAL))
-    print(answer.text)
-    assert answer.code == 0
-    assert re.search("(?s)Settings replaced.*SESSION_KEY.*Not tested.*Your code", answer.out)
+    result = operator.rehearsal("--stack", "prod", **dict.fromkeys(SHELL, REAL))
+    print(result.text)
+    assert result.code == 0
+    assert re.search("(?s)Settings replaced.*SESSION_KEY.*Not tested.*Your code", result.out)
     assert User(operator).statuses(host="notes.acme.dev") == {200}
     assert file.read_text() == locked
     assert REAL not in file.with_name("Pulumi.rehearsal-prod.yaml").read_text()
@@ -63,15 +63,15 @@ def test_a_rehearsal_neither_edits_the_stack_file_nor_inherits_credentials(
 def test_the_service_keeps_a_restored_database_after_a_rebuild(operator: Operator) -> None:
     lines = REHEARSAL.replace("ops ", "python -m ops ")
     restore, rebuild = lines.replace("python", sys.executable).splitlines()[2:]
-    (switch,) = re.findall("pulumi config .*", said(operator, "sh", "-c", restore))
+    (switch,) = re.findall("pulumi config .*", output_of(operator, "sh", "-c", restore))
     operator.must("sh", "-c", switch)
     operator.up()
-    said(operator, "sh", "-c", rebuild)
+    output_of(operator, "sh", "-c", rebuild)
     (source,) = templates(operator)["web"]["spec"]["containers"][0]["envFrom"]
     url = objects(operator, "secrets")[source["secretRef"]["name"]]["data"]["DATABASE_URL"]
     assert b":made%2Fup%3Ap%40ssword@db.honeydue.test:5432/restored?" in base64.b64decode(url)
     query = ("--", "-Atc", "SELECT current_database()")
-    assert "restored" in said(operator, *OPS, "database", "psql", *query)
+    assert "restored" in output_of(operator, *OPS, "database", "psql", *query)
 
 
 def test_one_run_of_init_reaches_the_preview(operator: Operator, tmp_path: Path) -> None:

@@ -41,13 +41,13 @@ class User:
 
     def __init__(self, operator: Operator) -> None:
         edge = serve.addresses(Home(operator.home))["HONEYDUE_EDGE"]
-        self.address, authority = edge.split(",")
-        self._trusting = ssl.create_default_context(cafile=authority)
+        self.address, ca_file = edge.split(",")
+        self._trusting = ssl.create_default_context(cafile=ca_file)
 
         self.reminders: list[str] = []
         """The IDs of the reminders that the API has accepted."""
 
-    def ask(
+    def request(
         self, host: str, method: str = "GET", path: str = "/", **headers: str
     ) -> httpx.Response:
         with httpx.Client(
@@ -83,19 +83,19 @@ class User:
 
         `paths` are additional API paths to request.
         """
-        answers: list[tuple[str, int]] = []
+        responses: list[tuple[str, int]] = []
 
-        def ask() -> None:
+        def send_requests() -> None:
             delay = 60 * (len(self.reminders) % 2)
-            api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
+            api = self.request("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
             self.reminders.append(api.text)
-            more = [self.ask("api.honeydue.test", "GET", path) for path in paths]
-            for answer in (api, *more, self.ask("admin.honeydue.test", **headers)):
-                host = answer.request.headers["Host"]
-                answers.append((f"{time.strftime('%H:%M:%S')} {host}", answer.status_code))
+            more = [self.request("api.honeydue.test", "GET", path) for path in paths]
+            for response in (api, *more, self.request("admin.honeydue.test", **headers)):
+                host = response.request.headers["Host"]
+                responses.append((f"{time.strftime('%H:%M:%S')} {host}", response.status_code))
 
-        with repeating(ask, pause=0.2):
-            yield answers
+        with repeating(send_requests, pause=0.2):
+            yield responses
 
     @contextmanager
     def requesting(self, paths: list[str], *, per_second: float) -> Iterator[list[int]]:
@@ -110,7 +110,7 @@ class User:
 
     def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:
         """Return the statuses of several requests, which the edge spreads across the nodes."""
-        return {self.ask(host).status_code for _ in range(times)}
+        return {self.request(host).status_code for _ in range(times)}
 
     def soon(self, met: Callable[[], bool]) -> None:
         limit = time.monotonic() + TIMEOUT_SECONDS

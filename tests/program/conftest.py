@@ -16,7 +16,7 @@ from tests.clouds.hetzner_cloud import Running, running
 from tests.settings import sample
 
 
-class Silent(Cluster):
+class UnreachableCluster(Cluster):
     def __init__(self) -> None:
         pass
 
@@ -36,7 +36,7 @@ def _vendors(hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.M
     """Point the program at empty fake vendors. The cluster is unreachable."""
     assert hetzner
     assert cloudflare
-    monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
+    monkeypatch.setattr(access, "Cluster", lambda *_: UnreachableCluster())
     monkeypatch.setattr(chart_job, "wait", nothing)
 
 

@@ -21,7 +21,7 @@ from honeydue.clients.kubernetes import Response, path
 from honeydue.k3s.releases import CARRIED
 
 HEALTHY = Response(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
-SILENT = Response(0, "no response")
+NO_RESPONSE = Response(0, "no response")
 Model = TypeVar("Model", bound=msgspec.Struct)
 KINDS: dict[str, Any] = {
     path(kind).rpartition("/")[2]: kind
@@ -103,7 +103,7 @@ class FakeCluster(Cluster):
     """Of etcd, beside those that have a node: the node's name → the member's."""
     pods: list[Any] = field(default_factory=list)
     evictable: Callable[[str], bool] = lambda _: True
-    asked: list[tuple[str, str, Any]] = field(default_factory=list)
+    requests: list[tuple[str, str, Any]] = field(default_factory=list)
     """What was changed."""
     clock: float = 0.0
     later: dict[float, Callable[[], object]] = field(default_factory=dict)
@@ -131,22 +131,22 @@ class FakeCluster(Cluster):
     def _respond(self, request: httpx2.Request) -> httpx2.Response:
         own = self.health.get(f"honeydue-{request.url.host[-1]}", HEALTHY)
         body = json.loads(request.content or "null")
-        answer = self._answer(own, request.method, request.url.raw_path.decode(), body)
-        if not answer.status:
-            raise httpx2.ConnectTimeout(answer.text)
+        response = self._response_for(own, request.method, request.url.raw_path.decode(), body)
+        if not response.status:
+            raise httpx2.ConnectTimeout(response.text)
         kinds = [KINDS[part] for part in request.url.path.split("/")[-2:] if part in KINDS]
-        if not (kinds and answer.ok and answer.text.startswith("{")):
-            return httpx2.Response(answer.status, text=answer.text)
-        if "items" not in answer.json:
-            return httpx2.Response(200, json=_completed(kinds[-1], answer.json))
-        items = [_completed(kinds[-1], item) for item in answer.json["items"]]
+        if not (kinds and response.ok and response.text.startswith("{")):
+            return httpx2.Response(response.status, text=response.text)
+        if "items" not in response.json:
+            return httpx2.Response(200, json=_completed(kinds[-1], response.json))
+        items = [_completed(kinds[-1], item) for item in response.json["items"]]
         return httpx2.Response(200, json={"items": items})
 
-    def _answer(self, own: Response, method: str, where: str, body: Any) -> Response:
+    def _response_for(self, own: Response, method: str, where: str, body: Any) -> Response:
         if where.startswith("/readyz") or not own.ok:
             return own
         if method != "GET":
-            self.asked.append((method, where, body))
+            self.requests.append((method, where, body))
         url = urlsplit(where)
         *_, kind, name = url.path.split("/")
         if name == "info":
@@ -168,7 +168,7 @@ class FakeCluster(Cluster):
             return _ok(items=[item for key, item in self.others.items() if key.startswith(name)])
         if method == "POST":
             body["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat(timespec="seconds")
-            body["metadata"]["uid"] = str(len(self.asked))
+            body["metadata"]["uid"] = str(len(self.requests))
             there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
             return _ok(**body) if there is body else Response(409, '{"message": "already exists"}')
         wanted = (body or {}).get("preconditions")

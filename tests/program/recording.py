@@ -132,8 +132,8 @@ class _Monitor(mocks.MockMonitor):
     def Invoke(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
         self._note(request)
         arguments, _ = _plain(json_format.MessageToDict(request.args))
-        answer = dict(self._call(request.tok, arguments))
-        return resource_pb2.ResourceInvokeResponse(**{"return": _struct(answer)})
+        response = dict(self._call(request.tok, arguments))
+        return resource_pb2.ResourceInvokeResponse(**{"return": _struct(response)})
 
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
         urn = self.make_urn(request.parent, request.type, request.name)
@@ -181,8 +181,8 @@ class _Monitor(mocks.MockMonitor):
             identity = recorded.outputs.pop("id", number)
             self._recording.resources.append(recorded)
             self.resources[urn] = self.ResourceRegistration(urn, identity, recorded.outputs)
-        answer = _struct(_marked(recorded.outputs, recorded))
-        return resource_pb2.RegisterResourceResponse(urn=urn, id=identity, object=answer)
+        response = _struct(_marked(recorded.outputs, recorded))
+        return resource_pb2.RegisterResourceResponse(urn=urn, id=identity, object=response)
 
     def _note(self, request: Any) -> None:
         """Record the request without its source position."""

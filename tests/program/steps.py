@@ -40,8 +40,8 @@ class Steps:
             "release.canary.is_possible": lambda *_: True,
             "release.canary.run": lambda *_: self.note("canary"),
             "release.verification.Verification.finish": lambda *_: self.note("observation") or "",
-            "release.succession.stop_predecessors": lambda _, row, *__: self.note(
-                f"room for {row.name}"
+            "release.succession.stop_predecessors": lambda _, service, *__: self.note(
+                f"room for {service.name}"
             ),
             "release.succession.retire": lambda *_: self.note("retirement"),
             "release.pruning.prune_cluster": lambda *_: self.note("pruning"),

@@ -38,7 +38,7 @@ READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # a:reads
 PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
 STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
-STANDIN: Final = """\
+FAKE_TOOL: Final = """\
     #!{python} -IS
     import hashlib, json, os, pathlib, re, sys
 
@@ -78,15 +78,15 @@ def request(
     """Create a build request for honeyDue's three services. `known` holds any known digests."""
     images = [
         Image(
-            service=row,
-            target=row,
+            service=service,
+            target=service,
             arguments=arguments,
             shared=[name for name in arguments if name.startswith("NEXT_PUBLIC_")],
-            has_pages=row == "admin",
-            serves_browsers=row == "admin",
+            has_pages=service == "admin",
+            serves_browsers=service == "admin",
             digest=digest,
         )
-        for row, digest in zip_longest(("api", "worker", "admin"), known, fillvalue="")
+        for service, digest in zip_longest(("api", "worker", "admin"), known, fillvalue="")
     ]
     setting = "honeydue:app.path"
     return BuildRequest(
@@ -105,12 +105,12 @@ class Workspace:
         (self.app / "Dockerfile").write_text(STAGES)
         self.release = self.commit()
         self.arguments: dict[str, str] = {}
-        self.rows: list[Image] = []  # in place of honeyDue's three
+        self.custom_images: list[Image] = []  # in place of honeyDue's three
         self.fails: dict[str, tuple[int, str]] = {}
         programs = folder / "bin"
         programs.mkdir()
         for name in ("docker", "trivy"):
-            text = textwrap.dedent(STANDIN).format(python=sys.executable)
+            text = textwrap.dedent(FAKE_TOOL).format(python=sys.executable)
             (programs / name).write_text(text)
             (programs / name).chmod(0o755)
         self.environment = {
@@ -139,8 +139,8 @@ class Workspace:
         (self.folder / "fails.json").write_text(json.dumps(self.fails))
         (self.folder / "calls").write_text("")
         wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
-        if self.rows:
-            wanted = replace(BuildRequest.read(wanted), images=self.rows).as_json()
+        if self.custom_images:
+            wanted = replace(BuildRequest.read(wanted), images=self.custom_images).as_json()
         return wanted
 
     def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
@@ -238,7 +238,7 @@ def test_each_tool_receives_only_its_own_secrets(workspace: Workspace) -> None:
 def test_a_build_secret_reaches_docker_alone_and_is_never_shown(workspace: Workspace) -> None:
     value = "user canary\ntoken=canary-0123456789abcdef\n"
     workspace.environment |= {"BUILD_SECRET_NPMRC": value, "BUILD_SECRET_OTHER": "of another row"}
-    workspace.rows = [Image(service="api", target="api", secrets=["NPMRC"])]
+    workspace.custom_images = [Image(service="api", target="api", secrets=["NPMRC"])]
     workspace.images()
     assert "--secret=id=NPMRC,env=BUILD_SECRET_NPMRC" in workspace.calls[-2]
     docker, trivy = ((workspace.folder / f"{name}.env").read_text() for name in ("docker", "trivy"))
@@ -339,7 +339,7 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
 
 
 @pytest.mark.parametrize(
-    ("program", "code", "says", "named"),
+    ("program", "code", "output", "named"),
     [
         ("buildx build", 1, f"failed to push {PREFIX}: 401 Unauthorized", "registry.token"),
         ("buildx build", 1, "metadata for docker.io/library/node: 401 Unauthorized", "Docker Hub"),
@@ -349,50 +349,50 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
     ],
 )
 def test_failed_build_suggests_a_fix_and_the_next_run_completes_it(
-    workspace: Workspace, program: str, code: int, says: str, named: str
+    workspace: Workspace, program: str, code: int, output: str, named: str
 ) -> None:
-    workspace.fails = {program: (code, says)}
+    workspace.fails = {program: (code, output)}
     done = workspace.run()
     assert done.returncode == 1
-    assert says in done.stderr
+    assert output in done.stderr
     assert named in done.stderr
     assert "fix: " in done.stderr.splitlines()[-1]
     workspace.fails = {}
     assert len(workspace.images()) == 3
 
 
-def failed_step(says: str) -> str:
+def failed_step(output: str) -> str:
     """Return buildx's output for a failed step."""
     return (
-        f"#7 [api 2/3] RUN make\n#7 0.1 {says}\n#8 [other 2/2] RUN sleep 9\n#8 CANCELED\n"
-        f"------\n > [api 2/3] RUN make:\n0.1 {says}\n------\n"
+        f"#7 [api 2/3] RUN make\n#7 0.1 {output}\n#8 [other 2/2] RUN sleep 9\n#8 CANCELED\n"
+        f"------\n > [api 2/3] RUN make:\n0.1 {output}\n------\n"
         + "Dockerfile:2\n" * 10
         + 'ERROR: failed to solve: process "/bin/sh -c make" did not complete successfully'
     )
 
 
 @pytest.mark.parametrize(
-    "says",
+    "output",
     ["fatal: not a git repository", "failed to push: denied", "docker.io: unauthorized", "oops"],
 )
-def test_a_failed_step_is_identified_whatever_it_prints(workspace: Workspace, says: str) -> None:
-    workspace.fails = {"buildx build": (1, failed_step(says))}
+def test_a_failed_step_is_identified_whatever_it_prints(workspace: Workspace, output: str) -> None:
+    workspace.fails = {"buildx build": (1, failed_step(output))}
     *_, printed, _, error, _ = workspace.run().stderr.splitlines()
-    assert printed == f"0.1 {says}"
+    assert printed == f"0.1 {output}"
     assert error == "error: the build of api failed in Dockerfile, at [api 2/3] RUN make"
 
 
 @pytest.mark.parametrize(
-    ("program", "says"),
+    ("program", "output"),
     [
         ("buildx build", "#7 0.1 no target stage, not a git repository\nERROR: something new"),
         ("trivy", "not a git repository"),
     ],
 )
 def test_another_tools_output_is_not_blamed_on_a_setting(
-    workspace: Workspace, program: str, says: str
+    workspace: Workspace, program: str, output: str
 ) -> None:
-    workspace.fails = {program: (1, says)}
+    workspace.fails = {program: (1, output)}
     assert workspace.run().stderr.endswith("failed\n  fix: see the output above\n")
 
 

@@ -44,8 +44,8 @@ class Machine:
         for folder in ("etc/honeydue", "bin", "answers", "etc/rancher/k3s/config.yaml.d"):
             (self.root / folder).mkdir(parents=True)
         self.stub("sleep", "exit 0")
-        for tables in ("iptables", "ip6tables"):
-            self.stub(tables, 'case "$*" in *" -C "*) exit 1;; esac')
+        for service_configs in ("iptables", "ip6tables"):
+            self.stub(service_configs, 'case "$*" in *" -C "*) exit 1;; esac')
         self.stub("curl", CURL)
         self.stub("ip", "exit 0")
         self.stub("networkctl", "exit 0")
@@ -64,7 +64,7 @@ class Machine:
         )
         path.chmod(0o755)
 
-    def answer(self, address: str, body: str | bytes, *, after: int = 0) -> None:
+    def set_response(self, address: str, body: str | bytes, *, after: int = 0) -> None:
         """Set a URL's response. The first `after` connections are refused."""
         file = self.root / "answers" / address.replace("/", "_")
         file.write_bytes(body if isinstance(body, bytes) else body.encode())
@@ -178,13 +178,13 @@ def test_a_missing_private_address_is_reported(machine: Machine) -> None:
 
 def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine) -> None:
     address = "github.com/k3s-io/k3s/releases/download/v1.2.3%2Bk3s1/k3s"
-    machine.answer(address, b"evil")
+    machine.set_response(address, b"evil")
     result = machine.run("install", K3S_SHA256=SHA256)
     assert result.returncode == 1
     assert f"the K3s binary does not match sha256 {SHA256}: not installed" in result.stderr
     installed = machine.root / "usr/local/bin/k3s"
     assert not installed.exists()
-    machine.answer(address, BINARY)
+    machine.set_response(address, BINARY)
     machine.must("install")
     assert installed.read_bytes() == BINARY
     before = machine.calls("curl")
@@ -195,7 +195,7 @@ def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine
 # --- join ---
 
 
-def founder(machine: Machine) -> None:
+def bootstrap_node(machine: Machine) -> None:
     """Set up a bootstrap node on which K3s has been ready once."""
     node_env = machine.root / "etc/honeydue/node.env"
     command = cloud_init.BOOTSTRAPPED.removeprefix("ExecStartPost=-")
@@ -207,14 +207,14 @@ def test_the_first_node_bootstraps_a_cluster_unless_a_peer_responds(
 ) -> None:
     assert "bootstrapping it" in machine.must("join", number=1)
     assert machine.joined == ""
-    machine.answer("10.10.1.12/ping", "pong")
+    machine.set_response("10.10.1.12/ping", "pong")
     machine.must("join", number=1)
     assert machine.joined == "10.10.1.12", "its data was lost before it was ready once"
 
 
 def test_joining_node_trusts_only_peers_with_the_clusters_ca(machine: Machine) -> None:
-    machine.answer("10.10.1.11/ping", "<html>")  # something else on that port
-    machine.answer("10.10.1.13/ping", "pong", after=14)
+    machine.set_response("10.10.1.11/ping", "<html>")  # something else on that port
+    machine.set_response("10.10.1.13/ping", "pong", after=14)
     machine.must("join")
     assert machine.joined == "10.10.1.13"
     for call in machine.calls("curl"):
@@ -228,8 +228,8 @@ def test_a_node_that_was_ready_once_never_bootstraps_again(machine: Machine) -> 
     K3s by itself would then move the data aside and bootstrap a second cluster.
     """
     machine.must("join", number=1)
-    founder(machine)
-    machine.answer("10.10.1.12/ping", "pong", after=40)  # more than three minutes
+    bootstrap_node(machine)
+    machine.set_response("10.10.1.12/ping", "pong", after=40)  # more than three minutes
     machine.must("join", number=1)
     assert machine.joined == "10.10.1.12"
     machine.data.mkdir(parents=True)
@@ -238,19 +238,19 @@ def test_a_node_that_was_ready_once_never_bootstraps_again(machine: Machine) -> 
     machine.must("join", number=1)
     assert machine.data.exists(), "it goes on from there, and asks nobody"
     (etcd / "tombstone").touch()
-    machine.answer("10.10.1.13/ping", "pong", after=5)
+    machine.set_response("10.10.1.13/ping", "pong", after=5)
     machine.must("join", number=1)
     assert machine.joined == "10.10.1.13"
     assert not etcd.exists()
 
 
 def test_an_agent_joins_through_a_live_manager_at_each_start(machine: Machine) -> None:
-    machine.answer("10.10.1.13/ping", "pong", after=2)
+    machine.set_response("10.10.1.13/ping", "pong", after=2)
     machine.must("join", AGENT="true")
     # Nothing else: `k3s agent` does not start with a key that only a server has.
     assert machine.drop_in("20-join.yaml") == "server: https://10.10.1.13:6443\n"
     machine.dies("10.10.1.13")
-    machine.answer("10.10.1.11/ping", "pong")
+    machine.set_response("10.10.1.11/ping", "pong")
     machine.must("join")
     assert machine.joined == "10.10.1.11"
     # All managers of its first start were replaced by others, which K3s itself knows.

@@ -21,7 +21,7 @@ from honeydue.errors import NodeError, UnreachableError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair, issue, self_signed
-from tests.program.fake_cluster import SILENT, FakeCluster, node, pod
+from tests.program.fake_cluster import NO_RESPONSE, FakeCluster, node, pod
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def condition(fake_cluster: FakeCluster, name: str, kind: str, status: str) -> N
 def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: FakeCluster) -> None:
     assert not any(node.problem for node in fake_cluster.nodes().values())
     fake_cluster.health["honeydue-1"] = (
-        SILENT  # deleted less than 40 s ago: its Node still says Ready
+        NO_RESPONSE  # deleted less than 40 s ago: its Node still says Ready
     )
     fake_cluster.health["honeydue-2"] = ApiResponse(500, "[-]etcd failed: withheld\n")
     condition(fake_cluster, "honeydue-3", "EtcdIsVoter", "False")
@@ -58,7 +58,7 @@ def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: Fak
 
 
 def test_an_unreachable_cluster_is_never_treated_as_empty(fake_cluster: FakeCluster) -> None:
-    fake_cluster.health = dict.fromkeys(fake_cluster.listed, SILENT)
+    fake_cluster.health = dict.fromkeys(fake_cluster.listed, NO_RESPONSE)
     with pytest.raises(UnreachableError, match=r"honeydue-1: no response"):
         fake_cluster.nodes()
 
@@ -98,11 +98,11 @@ def test_etcd_keeps_a_majority(
 
 
 def test_a_manager_waits_for_another_one_that_is_starting(fake_cluster: FakeCluster) -> None:
-    fake_cluster.health["honeydue-2"] = SILENT
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
     fake_cluster.later = {30.0: fake_cluster.health.clear}
     fake_cluster.require_quorum_without("honeydue-1", leaves=False)
     assert 30.0 <= fake_cluster.clock < 35.0
-    fake_cluster.health["honeydue-2"] = SILENT
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
     with pytest.raises(NodeError, match=r"lose quorum without it\. honeydue-2: no response"):
         fake_cluster.require_quorum_without("honeydue-1", leaves=False)
 
@@ -125,7 +125,7 @@ def test_a_drained_node_has_no_pod_of_a_service_and_a_new_traefik(
     fake_cluster.drain("honeydue-1")
     assert fake_cluster.clock >= 20.0
     assert [pod["metadata"]["name"] for pod in fake_cluster.pods] == ["api-2"]
-    assert fake_cluster.asked[0] == (
+    assert fake_cluster.requests[0] == (
         "PATCH",
         "/api/v1/nodes/honeydue-1?fieldManager=honeydue",
         {"spec": {"unschedulable": True}},
@@ -144,7 +144,7 @@ def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(
     assert (member.manager, member.problem) == (True, "it is an etcd member without a Node object")
     fake_cluster.remove("honeydue-4")
     created: dict[str, Any] = next(
-        body for method, _, body in fake_cluster.asked if method == "POST"
+        body for method, _, body in fake_cluster.requests if method == "POST"
     )
     assert created["metadata"]["annotations"] == {
         "etcd.k3s.cattle.io/node-name": "honeydue-4-0a1b2c3d",
@@ -168,10 +168,10 @@ def api_server(folder: Path, application: Any, *, is_trusted: bool = True) -> It
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     serving.load_cert_chain(files.crt, files.key)
     listener = Listener(Request.application(application), tls=serving).start()
-    authority = certificate if is_trusted else self_signed("ours", ca=True)[0]
+    ca_certificate = certificate if is_trusted else self_signed("ours", ca=True)[0]
     credentials: Any = {"user": "me", "certificate": certificate.decode(), "key": key.decode()}
     servers = {"honeydue-1": "127.0.0.1"}
-    text = kubeconfig(servers=servers, server_ca=authority.decode(), **credentials)
+    text = kubeconfig(servers=servers, server_ca=ca_certificate.decode(), **credentials)
     try:
         yield Cluster(text.replace(":6443", f":{listener.port}"))
     finally:
@@ -180,8 +180,8 @@ def api_server(folder: Path, application: Any, *, is_trusted: bool = True) -> It
 
 def test_an_api_server_with_another_ca_is_not_trusted(tmp_path: Path) -> None:
     with api_server(tmp_path, lambda _: Response("{}"), is_trusted=False) as client:
-        answer = client.try_request("GET", "/api/v1/nodes")
-    assert answer == ApiResponse(
+        response = client.try_request("GET", "/api/v1/nodes")
+    assert response == ApiResponse(
         0, "no API server is reachable (honeydue-1: its certificate belongs to another cluster)"
     )
 
@@ -204,9 +204,9 @@ def test_more_than_a_hundred_logs_can_be_followed(tmp_path: Path) -> None:
 
 def test_a_failing_api_server_is_quoted_in_one_line() -> None:
     full = httpx2.Response(500, json={"message": "database space\n  exceeded"})
-    answers = {"one": full, "two": httpx2.Response(503, text="no")}
-    transport = httpx2.MockTransport(lambda request: answers[request.url.host])
-    managers = Failover({name: f"https://{name}" for name in answers}, transport)
+    responses = {"one": full, "two": httpx2.Response(503, text="no")}
+    transport = httpx2.MockTransport(lambda request: responses[request.url.host])
+    managers = Failover({name: f"https://{name}" for name in responses}, transport)
     with pytest.raises(UnreachableError, match="one: 500 database space exceeded; two: 503"):
         managers.handle_request(httpx2.Request("GET", "https://any/api"))
 

@@ -37,9 +37,9 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    left, cname, by_hand, staging = HostClaim(DNS, HOSTS, "prod", "honeydue").warnings(records)
+    left, cname, manual, staging = HostClaim(DNS, HOSTS, "prod", "honeydue").warnings(records)
     assert "192.0.2.1, left over from an interrupted run" in left
-    assert "192.0.2.9, which receives part of your traffic" in by_hand
+    assert "192.0.2.9, which receives part of your traffic" in manual
     assert "192.0.2.5 in stack staging" in staging
     assert "beside a CNAME" in cname
     with pytest.raises(OpsError, match=r"192.0.2.1 in stack prod.*\n.*Pulumi.try.yaml"):
@@ -49,13 +49,13 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
 # --- zone-wide settings ---
 
 
-def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
+def zone_has(monkeypatch: pytest.MonkeyPatch, response: Any) -> None:
     """Set Cloudflare's response. An exception simulates a rejected request."""
 
     def get(*_: object) -> Any:
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     monkeypatch.setattr(Cloudflare, "ruleset", get)
     monkeypatch.setattr(Cloudflare, "access_application_id", get)

@@ -23,10 +23,10 @@ def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node(
     assert all(record["proxied"] for record in records)
     actual = {(record["name"], record["type"], record["content"]) for record in records}
     assert actual == {
-        (host, *leads)
+        (host, *target)
         for host in ("api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com")
         for i in (1, 2, 3)
-        for leads in (("A", f"203.0.113.{i}"), ("AAAA", f"2001:db8:{i}::1"))
+        for target in (("A", f"203.0.113.{i}"), ("AAAA", f"2001:db8:{i}::1"))
     }
 
 

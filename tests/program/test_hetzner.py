@@ -13,7 +13,7 @@ from honeydue.hetzner.firewall import rules
 from tests.settings import sample
 
 from .recording import Recording
-from .test_whole_program import run, run_again, shows
+from .test_whole_program import rerun, run, shows
 
 
 @pytest.fixture
@@ -56,9 +56,9 @@ def test_only_a_protected_server_has_the_hook_that_destroy_refuses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def with_hooks(*changes: sample.Change) -> set[str]:
-        asked = run(monkeypatch, *changes).requests
+        requests = run(monkeypatch, *changes).requests
         return {
-            request["name"] for request in asked if request.get("hooks", {}).get("beforeDelete")
+            request["name"] for request in requests if request.get("hooks", {}).get("beforeDelete")
         }
 
     assert with_hooks() == {"honeydue-1", "honeydue-2", "honeydue-3"}
@@ -92,11 +92,11 @@ def test_a_server_starts_behind_its_firewall_and_hetzner_mails_no_password(
 def test_only_the_first_node_of_a_new_cluster_bootstraps_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def founders(recording: Recording) -> list[str]:
+    def bootstrap_nodes(recording: Recording) -> list[str]:
         servers = recording.all("Server")
         return [server.name for server in servers if "FOUNDER=true\n" in server.inputs["userData"]]
 
-    assert founders(run(monkeypatch)) == ["honeydue-1"]
+    assert bootstrap_nodes(run(monkeypatch)) == ["honeydue-1"]
 
 
 def test_new_manager_may_join_through_a_leaving_one(
@@ -111,7 +111,7 @@ def test_new_manager_may_join_through_a_leaving_one(
     project = Project(frozenset(["honeydue-1"]), {"honeydue-1": old})
     monkeypatch.setattr(Project, "read", lambda *_: project)
     renumbered = sample.config("cluster.nodes", [{"name": "honeydue-4"}])
-    (server,) = run_again(monkeypatch, renumbered).all("Server")
+    (server,) = rerun(monkeypatch, renumbered).all("Server")
     assert "PEERS=10.10.1.11\n" in server.inputs["userData"]
     assert "FOUNDER=false\n" in server.inputs["userData"]
 

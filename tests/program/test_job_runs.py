@@ -21,11 +21,11 @@ BESIDE_A_SIDECAR = {
 
 
 @pytest.mark.parametrize(
-    ("status", "said", "seconds"),
+    ("status", "expected", "seconds"),
     [(BESIDE_A_SIDECAR, "the image is not in the registry", 26), (None, "fix: ops status", 121)],
 )
 def test_a_job_that_cannot_start_is_reported_and_deleted(
-    status: Any, said: str, seconds: int
+    status: Any, expected: str, seconds: int
 ) -> None:
     cluster = FakeCluster()
     cluster.others["jobs/migrate"] = {"metadata": {"name": "migrate", "uid": "1"}}
@@ -34,6 +34,6 @@ def test_a_job_that_cannot_start_is_reported_and_deleted(
         cluster.pods.append(own | {"status": status})
     clock = mock.Mock(sleep=cluster._sleep, monotonic=lambda: cluster.clock)
     progress = job_runs.follow(cluster, cluster.get(Job, "migrate"), "it", start_seconds=120)
-    with mock.patch.object(job_runs, "time", clock), pytest.raises(OpsError, match=said):
+    with mock.patch.object(job_runs, "time", clock), pytest.raises(OpsError, match=expected):
         list(progress)
     assert (cluster.clock, cluster.find(Job, "migrate")) == (seconds, None)

@@ -20,7 +20,7 @@ from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
 from tests.clouds.hetzner_cloud import BASE, Running
-from tests.program.fake_cluster import SILENT, FakeCluster, pod
+from tests.program.fake_cluster import NO_RESPONSE, FakeCluster, pod
 from tests.settings import sample
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
@@ -48,9 +48,11 @@ def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> N
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:
     labels = sample.settings().labels | {"role": role}
-    server = hetzner.ask("POST", "/servers", {"name": name, "labels": labels, **BASE})[1]["server"]
+    server = hetzner.request("POST", "/servers", {"name": name, "labels": labels, **BASE})[1][
+        "server"
+    ]
     path = f"/servers/{server['id']}/actions/change_protection"
-    hetzner.ask("POST", path, {"delete": True, "rebuild": True})
+    hetzner.request("POST", path, {"delete": True, "rebuild": True})
 
 
 def client() -> Hetzner:
@@ -99,10 +101,10 @@ def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) ->
     hetzner.operate("PUT", "/sold-out/cx33/nbg1")
     types = client().server_types()
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
-    (lack,) = check_plan.sold_out(wanted, types)
-    assert "cx33 in nbg1 is unavailable for honeydue-4" in lack
-    assert "cx43 in nbg1 (15.99 a month)" in lack
-    assert "cx32" not in lack, "it ends soon"
+    (shortage,) = check_plan.sold_out(wanted, types)
+    assert "cx33 in nbg1 is unavailable for honeydue-4" in shortage
+    assert "cx43 in nbg1 (15.99 a month)" in shortage
+    assert "cx32" not in shortage, "it ends soon"
     pricing = client().pricing()
     assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
@@ -128,7 +130,7 @@ def test_new_keys_are_refused_when_the_cluster_exists(
     hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("honeydue.clients.state.resources", list)
-    hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
+    hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
     check(keys_known=False)
     make(hetzner, "honeydue-2")
     check(keys_known=True)
@@ -172,7 +174,7 @@ def test_lost_node_is_removed_before_its_successor_joins(
     assert "honeydue-2" in fake_cluster.nodes(), (
         "Hetzner may be asked with the token of another project"
     )
-    fake_cluster.health["honeydue-2"] = SILENT
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
 
     def notice() -> None:
         """Mark the node as down, as Kubernetes does 40 seconds after losing its server."""
@@ -210,7 +212,7 @@ def wait(fake_cluster: FakeCluster) -> None:
 def test_up_waits_for_new_servers_and_for_no_others(
     fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake_cluster.health["honeydue-2"] = SILENT
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
     with pytest.raises(NodeError, match=r"honeydue-2: no response(.|\n)*cloud-init-output"):
         wait(fake_cluster)
     state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
@@ -267,7 +269,7 @@ def test_a_preview_refuses_to_leave_too_few_managers(
     leave("honeydue-2")
     leave("honeydue-3")
     leaving(fake_cluster, nodes(4))("honeydue-1")
-    fake_cluster.health["honeydue-1"] = SILENT
+    fake_cluster.health["honeydue-1"] = NO_RESPONSE
     with pytest.raises(
         NodeError, match=r"honeydue-2 cannot be removed(.|\n)*honeydue-1: no response"
     ):

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from honeydue.kubernetes import access
-from tests.program.fake_cluster import SILENT, FakeCluster
+from tests.program.fake_cluster import NO_RESPONSE, FakeCluster
 from tests.settings import sample
 
 from .recording import Recording
@@ -14,7 +14,7 @@ from .test_whole_program import run
 
 
 def test_kubeconfig_points_at_a_healthy_manager() -> None:
-    fake_cluster = FakeCluster(health={"honeydue-1": SILENT})
+    fake_cluster = FakeCluster(health={"honeydue-1": NO_RESPONSE})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
     assert access.first_healthy(servers, fake_cluster.nodes()) == "honeydue-2"
     assert access.first_healthy(servers, {}) == "honeydue-1", "nobody answers"
@@ -24,7 +24,7 @@ def with_people(monkeypatch: pytest.MonkeyPatch, **people: int) -> Recording:
     return run(monkeypatch, sample.config("kubeconfigs", people))
 
 
-def let_in(recording: Recording) -> dict[str, str]:
+def authorized_groups(recording: Recording) -> dict[str, str]:
     """Person → their group."""
     binding = recording.named("kubeconfigs").inputs
     return {subject["name"].split(":")[1]: subject["name"] for subject in binding["subjects"]}
@@ -32,7 +32,7 @@ def let_in(recording: Recording) -> dict[str, str]:
 
 def test_each_kubeconfig_has_its_own_bound_group(monkeypatch: pytest.MonkeyPatch) -> None:
     recording = with_people(monkeypatch, operator=1, anna=2)
-    groups = let_in(recording)
+    groups = authorized_groups(recording)
     assert groups.keys() == {"operator", "anna"}
     for person, number in (("operator", 1), ("anna", 2)):
         subject = recording.named(f"kubeconfigs-{person}-{number}-request").inputs["subject"]
@@ -45,6 +45,6 @@ def test_each_kubeconfig_has_its_own_bound_group(monkeypatch: pytest.MonkeyPatch
     assert [user["name"] for user in users] == ["system:admin", "operator", "anna"]
     assert yaml.safe_load(texts[2])["contexts"][0]["context"]["namespace"] == "honeydue"
     assert len({user["user"]["client-key-data"] for user in users}) == 3
-    after = let_in(with_people(monkeypatch, operator=1, anna=3))
+    after = authorized_groups(with_people(monkeypatch, operator=1, anna=3))
     assert after["operator"] == groups["operator"]
     assert after["anna"] != groups["anna"], "the old key is shut out"

@@ -125,9 +125,9 @@ def test_only_declared_calls_are_allowed() -> None:
     assert [pod for pod in pods if reaches(pod, NODE, 6443, GROWN)] == ["agent"]
 
 
-@pytest.mark.parametrize("row", ["api", "web", "agent", "cleanup", "database"])
-def test_an_ops_run_pod_has_its_services_egress_and_no_ingress(row: str) -> None:
+@pytest.mark.parametrize("service", ["api", "web", "agent", "cleanup", "database"])
+def test_an_ops_run_pod_has_its_services_egress_and_no_ingress(service: str) -> None:
     others = (APPLE, NODE, METADATA, "kube-dns", "api", "pdf", "redis")
     for other, port in product(others, (53, 443, 3000, 5432, 6379, 6443, 8000)):
-        assert reaches(f"{row}.run", other, port, GROWN) == reaches(row, other, port, GROWN)
-        assert not reaches(other, f"{row}.run", port, GROWN)
+        assert reaches(f"{service}.run", other, port, GROWN) == reaches(service, other, port, GROWN)
+        assert not reaches(other, f"{service}.run", port, GROWN)

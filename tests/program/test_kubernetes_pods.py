@@ -145,7 +145,7 @@ def test_probes_spare_a_busy_pod_and_a_terminating_one_finishes_its_requests(nam
     assert pod(workload)["terminationGracePeriodSeconds"] >= waits + longest
 
 
-SLOW = sample.row("api", startSeconds=3600)
+SLOW = sample.with_service("api", startSeconds=3600)
 
 
 @pytest.mark.parametrize(("changes", "minutes"), [((), 4), ((SLOW,), 60)])
@@ -168,10 +168,10 @@ def test_two_nodes_are_enough_for_a_release() -> None:
         spec = workload.inputs["spec"]
         pods = spec["replicas"] + (spec["strategy"]["type"] == "RollingUpdate")
         for container in pod(workload)["containers"]:
-            asked, limits = (container["resources"][key] for key in ("requests", "limits"))
-            assert limits == {"memory": asked["memory"]}, "no pod is throttled, or evicted"
-            cpu += pods * int(asked["cpu"].removesuffix("m"))
-            memory += pods * int(asked["memory"].removesuffix("Mi"))
+            requests, limits = (container["resources"][key] for key in ("requests", "limits"))
+            assert limits == {"memory": requests["memory"]}, "no pod is throttled, or evicted"
+            cpu += pods * int(requests["cpu"].removesuffix("m"))
+            memory += pods * int(requests["memory"].removesuffix("Mi"))
     assert cpu <= 0.6 * 2 * (4000 - 1100)
     assert memory <= 0.6 * 2 * (7700 - 2816)
 

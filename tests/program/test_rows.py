@@ -12,7 +12,7 @@ from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
 from tests.settings import sample
-from tests.settings.sample import GROWN, config, row
+from tests.settings.sample import GROWN, config, with_service
 
 from .cluster_program import declared, pod, workloads
 from .recording import record
@@ -39,13 +39,15 @@ def test_another_repository_does_not_build_the_application_again() -> None:
 
 
 def test_the_shared_build_arguments_are_meant_for_the_panel() -> None:
-    settings = sample.settings(row("worker", build={"target": "worker", "args": {"OWN": "1"}}))
+    settings = sample.settings(
+        with_service("worker", build={"target": "worker", "args": {"OWN": "1"}})
+    )
     images = request(settings, settings.builds, {}).images
     assert [image.service for image in images if image.has_pages] == ["admin"]
     assert [image.shared for image in images] == [["NEXT_PUBLIC_API_URL"]] * 3
 
 
-PRIVATE = row(
+PRIVATE = with_service(
     "web",
     build={"path": "../web", "commit": "9f3c2ab", "secrets": ["NPM_TOKEN"]},
     secrets=["B2_KEY_ID"],
@@ -64,7 +66,9 @@ def test_a_build_secret_goes_to_its_build_and_a_new_value_builds_nothing() -> No
 
 
 def test_a_build_secret_must_exist() -> None:
-    redis = row("worker", build={"target": "worker", "secrets": ["REDIS_URL"]}, calls=["redis"])
+    redis = with_service(
+        "worker", build={"target": "worker", "secrets": ["REDIS_URL"]}, calls=["redis"]
+    )
     for change, name in ((PRIVATE, "NPM_TOKEN"), (redis, "REDIS_URL")):
         (problem,) = sample.problems(change)
         assert f"secrets.{name}" in str(problem)
@@ -80,11 +84,11 @@ def test_a_service_is_not_restarted_by_a_secret_it_does_not_list() -> None:
 
 def test_a_secret_that_is_a_file_is_no_variable() -> None:
     files = sample.both(
-        row(
+        with_service(
             "api",
             files={"/run/app": {"secrets": "all"}, "/run/app/k.p8": {"secret": "APNS_AUTH_KEY"}},
         ),
-        row("worker", files={"/etc/key.p8": {"secret": "APNS_AUTH_KEY"}}),
+        with_service("worker", files={"/etc/key.p8": {"secret": "APNS_AUTH_KEY"}}),
     )
     api, worker = container("api", files), container("worker", files)
     assert "secret" not in str([api["envFrom"], worker["envFrom"]])
@@ -98,7 +102,9 @@ def test_a_secret_that_is_a_file_is_no_variable() -> None:
 
 def test_variables_follow_those_they_reference_and_a_patch_is_merged() -> None:
     patch = {"name": "admin", "livenessProbe": None, "readinessProbe": {"periodSeconds": 1}}
-    change = row("admin", environment={"A": "$(B)", "B": "b"}, patch={"containers": [patch]})
+    change = with_service(
+        "admin", environment={"A": "$(B)", "B": "b"}, patch={"containers": [patch]}
+    )
     admin = container("admin", change)
     assert [variable["name"] for variable in admin["env"]] == ["PORT", "B", "A"]
     assert "livenessProbe" not in admin
@@ -118,7 +124,7 @@ def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
 
 def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     patch = {"name": "api", "args": ["serve"], "startupProbe": {"periodSeconds": 1}, "stdin": True}
-    job = declared(GROWN, row("api", patch={"containers": [patch]})).named(
+    job = declared(GROWN, with_service("api", patch={"containers": [patch]})).named(
         "workloads-api-pre-deploy"
     )
     (own,) = job.inputs["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
@@ -128,8 +134,8 @@ def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
 def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
     job = {"entrypoint": ["/tool"], "command": ["up"]}
     change = sample.both(
-        row("api", entrypoint=["/server"], preDeploy=job, expose=[4434]),
-        row("admin", calls=["api"], build={"context": "web"}),
+        with_service("api", entrypoint=["/server"], preDeploy=job, expose=[4434]),
+        with_service("admin", calls=["api"], build={"context": "web"}),
     )
     recording = declared(change)
     assert container("api", change)["command"] == ["/server"]
@@ -147,7 +153,7 @@ def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
     "given", [["sh", "-c", "ping"], ["CMD", "sh", "-c", "ping"], ["CMD-SHELL", "ping"]]
 )
 def test_a_health_check_command_restarts_a_worker_but_not_its_migration(given: list[str]) -> None:
-    change = row("worker", healthcheck=given, preDeploy=["migrate"])
+    change = with_service("worker", healthcheck=given, preDeploy=["migrate"])
     for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
         assert container("worker", change)[probe]["exec"] == {"command": ["sh", "-c", "ping"]}
     assert "Probe" not in str(declared(change).named("workloads-worker-pre-deploy").inputs)

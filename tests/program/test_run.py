@@ -14,15 +14,15 @@ from honeydue.release.plan import Plan
 from honeydue.release.store import read_history
 from tests.release.production import PASSWORD, USERS
 from tests.settings import sample
-from tests.settings.sample import config, env, row
+from tests.settings.sample import config, env, with_service
 
 from .conftest import nothing
 from .production import vendor
 from .recording import Recorded, Recording
 from .steps import Steps
-from .test_whole_program import EVERYTHING, run, run_again
+from .test_whole_program import EVERYTHING, rerun, run
 
-MIGRATES: Final = row("api", preDeploy=["migrate"])
+MIGRATES: Final = with_service("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
 ORDER: Final = [
     *("release", "backup", "revision-prepared", "api-pre-deploy"),
@@ -40,7 +40,7 @@ def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -
     """Run a second release. As with `--exclude`, `left_out` keeps its old outputs."""
     before = run(monkeypatch, EVERYTHING, MIGRATES)
 
-    def made(resource: Recorded) -> Mapping[str, Any]:
+    def on_create(resource: Recorded) -> Mapping[str, Any]:
         if not resource.custom:
             return {}
         steps.done.append(resource.name)
@@ -48,11 +48,11 @@ def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -
 
     changes = (
         EVERYTHING,
-        row("api", preDeploy=["migrate", "up"]),
+        with_service("api", preDeploy=["migrate", "up"]),
         COMMIT,
         env("EMAIL_PORT", "2525"),
     )
-    return run_again(monkeypatch, *changes, state=before, outputs=made, steps=steps)
+    return rerun(monkeypatch, *changes, state=before, outputs=on_create, steps=steps)
 
 
 def test_a_release_takes_its_steps_in_order_and_is_recorded(
@@ -118,13 +118,13 @@ def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPat
 @pytest.mark.parametrize(
     "change",
     [
-        row("admin", replicas=3),
-        row("api", replicas=9),
-        row("worker", memory="1Gi"),
-        row("admin", calls=["api"]),
+        with_service("admin", replicas=3),
+        with_service("api", replicas=9),
+        with_service("worker", memory="1Gi"),
+        with_service("admin", calls=["api"]),
         config("secrets.B2_KEY_ID", "another-key"),
         config("redis.memory", "1Gi"),
-        row("api", hosts=["www", "api"]),
+        with_service("api", hosts=["www", "api"]),
     ],
 )
 def test_the_summary_lists_services_whose_pod_templates_change(
@@ -143,7 +143,9 @@ def test_a_password_comes_before_its_route_which_keeps_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Middlewares, "_validate", nothing)
-    guarded = run(monkeypatch, row("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
+    guarded = run(
+        monkeypatch, with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS)
+    )
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
     middleware = guarded.one("Middleware")
     users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])

@@ -12,7 +12,7 @@ from honeydue.moving import standby
 from tests.settings import sample
 
 from .recording import Recording
-from .test_whole_program import run_again
+from .test_whole_program import rerun
 
 API, ADMIN = "api.myhoneydue.com", "admin.myhoneydue.com"
 
@@ -37,7 +37,7 @@ def test_settings_that_disagree_with_live_traffic_are_rejected(
 ) -> None:
     dns(monkeypatch, ours=[ours], theirs=[])
     with pytest.raises(OpsError, match="git pull"):
-        run_again(monkeypatch, move(message, message))
+        rerun(monkeypatch, move(message, message))
 
 
 def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
@@ -48,7 +48,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
-        run_again(monkeypatch, move("new", "none"))
+        rerun(monkeypatch, move("new", "none"))
     monkeypatch.setenv(ROLLBACK, "1")
     assert standby.read(sample.settings(move("new", "none"))).stopped == []
 
@@ -57,14 +57,14 @@ def test_removing_the_setting_early_does_not_switch_traffic(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     dns(monkeypatch, ours=[f"standby-{API}"], theirs=[API])
-    before = run_again(monkeypatch, move("old", "old"))
+    before = rerun(monkeypatch, move("old", "old"))
     with pytest.raises(OpsError, match="the old cluster still serves the traffic"):
-        run_again(monkeypatch, state=before)
+        rerun(monkeypatch, state=before)
 
 
 def test_a_host_that_is_added_later_waits_for_the_next_move(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     dns(monkeypatch, ours=[API], theirs=[ADMIN])
-    declared = names(run_again(monkeypatch, move("new", "new")))
+    declared = names(rerun(monkeypatch, move("new", "new")))
     assert declared == {API, f"standby-{ADMIN}", "myhoneydue.com"}

@@ -25,13 +25,13 @@ from .production import vendor
 from .recording import Recorded, Recording
 from .steps import Steps
 from .test_kubernetes_network import APPLE, FLANNEL, POLICY, is_open
-from .test_whole_program import run_again
+from .test_whole_program import rerun
 
-Rows = dict[str, dict[str, Any]]
+Services = dict[str, dict[str, Any]]
 IMAGE: Final = f"app@sha256:{'1f' * 32}"
 
 
-def a_row(port: int = 8000, database: int = 5432, **fields: Any) -> dict[str, Any]:
+def a_service(port: int = 8000, database: int = 5432, **fields: Any) -> dict[str, Any]:
     return {"image": IMAGE, "port": port, "egress": [database], **fields}
 
 
@@ -40,38 +40,48 @@ def pages_of(name: str) -> list[Any]:
 
 
 @st.composite
-def tables(draw: st.DrawFn) -> Rows:
+def service_configs(draw: st.DrawFn) -> Services:
     names = draw(st.lists(st.sampled_from("abcde"), min_size=2, unique=True))
-    rows = {}
+    declared_services = {}
     for name in names:
-        rows[name] = a_row(
+        declared_services[name] = a_service(
             draw(st.sampled_from([8000, 8080])),
             draw(st.sampled_from([5432, 6432])),
             calls=draw(st.lists(st.sampled_from([*names, "redis"]), max_size=2, unique=True)),
             primary=name == names[0],
         )
         pages = {"hosts": [name], "middlewares": pages_of(draw(st.sampled_from(names)))}
-        rows[name] |= draw(st.sampled_from([{}, {"hosts": [name]}, pages]))
-        rows[name] |= draw(st.sampled_from([{}, {"preDeploy": ["migrate"]}]))
-    return rows
+        declared_services[name] |= draw(st.sampled_from([{}, {"hosts": [name]}, pages]))
+        declared_services[name] |= draw(st.sampled_from([{}, {"preDeploy": ["migrate"]}]))
+    return declared_services
 
 
-VALID: Final = tables().filter(lambda rows: not service_parsing.read(rows, "zone.test", "")[1])
+VALID: Final = service_configs().filter(
+    lambda declared_services: not service_parsing.read(declared_services, "zone.test", "")[1]
+)
 
 
-def reached(rows: Rows, name: str) -> set[str]:
+def reached(declared_services: Services, name: str) -> set[str]:
     """Return the services that this one calls, directly or transitively."""
-    names: set[str] = rows.keys() & rows[name].get("calls", ())
-    for _ in rows:
-        names |= {callee for n in names for callee in rows.keys() & rows[n].get("calls", ())}
+    names: set[str] = declared_services.keys() & declared_services[name].get("calls", ())
+    for _ in declared_services:
+        names |= {
+            callee
+            for n in names
+            for callee in declared_services.keys() & declared_services[n].get("calls", ())
+        }
     return names
 
 
 @settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=[*HealthCheck])
-@given(tables())
-def test_services_are_ordered_callees_first_or_rejected(rows: Rows) -> None:
-    read, errors = service_parsing.read(rows, "zone.test", "")
-    circles = {name for name in rows if "preDeploy" in rows[name] and name in reached(rows, name)}
+@given(service_configs())
+def test_services_are_ordered_callees_first_or_rejected(declared_services: Services) -> None:
+    read, errors = service_parsing.read(declared_services, "zone.test", "")
+    circles = {
+        name
+        for name in declared_services
+        if "preDeploy" in declared_services[name] and name in reached(declared_services, name)
+    }
     assert {place for place, _, _ in errors} == {(name, "preDeploy") for name in circles}
     if errors:
         return
@@ -79,41 +89,42 @@ def test_services_are_ordered_callees_first_or_rejected(rows: Rows) -> None:
     jobs = services.pre_deploy_jobs(read)
     for pod in services.with_pre_deploy_jobs(read):
         assert before[pod.name] <= {*list(before)[: list(before).index(pod.name)]}
-        for callee in rows.keys() & pod.calls:
-            assert (callee in before[pod.name]) != (pod.name in reached(rows, callee))
+        for callee in declared_services.keys() & pod.calls:
+            assert (callee in before[pod.name]) != (pod.name in reached(declared_services, callee))
     for job, other in product(jobs, before):
         assert job.name in before[job.service_name]
         is_needed = (
-            any(other in reached(rows, some.service_name) for some in jobs) or other not in rows
+            any(other in reached(declared_services, some.service_name) for some in jobs)
+            or other not in declared_services
         )
         is_earlier = other == job.name or (is_needed and other in before[job.name])
         assert is_earlier != (job.name in before[other])
 
 
-def deploy(rows: Rows, state: Recording) -> tuple[Recording, list[str]]:
+def deploy(declared_services: Services, state: Recording) -> tuple[Recording, list[str]]:
     """Run the real program. Return its resources, and the order of resources and steps."""
     steps = Steps()
 
-    def made(resource: Recorded) -> Any:
+    def on_create(resource: Recorded) -> Any:
         steps.done.append(resource.name)
         return vendor(resource)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Middlewares, "_validate", nothing)
         patch.setattr("honeydue.release.run.TRAEFIK_SECONDS", 0)
-        change = sample.config("services", rows)
-        return run_again(patch, change, state=state, outputs=made, steps=steps), steps.done
+        change = sample.config("services", declared_services)
+        return rerun(patch, change, state=state, outputs=on_create, steps=steps), steps.done
 
 
-def needs(callers: Rows, callees: Rows) -> Iterator[tuple[str, str, int]]:
+def needs(callers: Services, callees: Services) -> Iterator[tuple[str, str, int]]:
     """Yield the connections from the pods of one services config to those of another."""
-    ports = {name: row["port"] for name, row in callees.items()} | {"redis": 6379}
-    for name, row in callers.items():
-        yield name, APPLE, row["egress"][0]
-        pages = [entry["errors"]["service"]["name"] for entry in row.get("middlewares", ())]
+    ports = {name: service["port"] for name, service in callees.items()} | {"redis": 6379}
+    for name, service in callers.items():
+        yield name, APPLE, service["egress"][0]
+        pages = [entry["errors"]["service"]["name"] for entry in service.get("middlewares", ())]
         for client, servers in (
-            (name, row.get("calls", ())),
-            (FLANNEL, row.get("hosts", []) + pages),
+            (name, service.get("calls", ())),
+            (FLANNEL, service.get("hosts", []) + pages),
         ):
             yield from ((client, server, ports[server]) for server in ports.keys() & servers)
 
@@ -132,10 +143,12 @@ def policies(recording: Recording) -> dict[str, Any]:
 )
 @given(VALID, VALID)
 @example(  # A caller is renamed while its callee gets other ports.
-    {"a": a_row(), "b": a_row(calls=["a"], hosts=["b"], middlewares=pages_of("a"))},
-    {"a": a_row(8080, 6432), "c": a_row(calls=["a"], preDeploy=["migrate"], primary=True)},
+    {"a": a_service(), "b": a_service(calls=["a"], hosts=["b"], middlewares=pages_of("a"))},
+    {"a": a_service(8080, 6432), "c": a_service(calls=["a"], preDeploy=["migrate"], primary=True)},
 )
-def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(old: Rows, new: Rows) -> None:
+def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
+    old: Services, new: Services
+) -> None:
     first, built = deploy(old, Recording())
     second, changed = deploy(new, first)
 
@@ -147,13 +160,17 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(old: Rows, 
     for need in {*needs(old, old)} - {*needs(new, new)}:
         assert need[0] == FLANNEL or not is_open(policies(second).values(), *need)
 
-    for rows, recording, done in ((old, first, built), (new, second, changed)):
+    for declared_services, recording, done in ((old, first, built), (new, second, changed)):
         opened = {item.urn for item in (*recording.all(POLICY), *recording.all("Service"))}
-        for name in rows:
+        for name in declared_services:
             assert opened <= recording.closure(recording.named(f"workloads-{name}"))
             assert done.index(f"{name} is ready") < done.index("retirement")
             starts = [done.index(s) for s in (name + PRE_DEPLOY, f"workloads-{name}") if s in done]
-            for callee in (n for n in reached(rows, name) if name not in reached(rows, n)):
+            for callee in (
+                n
+                for n in reached(declared_services, name)
+                if name not in reached(declared_services, n)
+            ):
                 assert done.index(f"{callee} is ready") < min(starts)
         for middleware in recording.all("Middleware"):
             callee = middleware.inputs["spec"]["errors"]["service"]["name"]

@@ -8,13 +8,17 @@ from honeydue.errors import NodeError
 from honeydue.k3s.releases import check_step, end_of_life_warning
 
 OLD = ["v1.34.6+k3s1"]
-HALF_WAY = [*OLD, "v1.35.2+k3s1"]
+PARTLY_UPGRADED = [*OLD, "v1.35.2+k3s1"]
 
 
 def test_only_the_same_and_the_next_minor_version_are_allowed() -> None:
-    for running in ([], OLD, HALF_WAY):
+    for running in ([], OLD, PARTLY_UPGRADED):
         check_step(running, "v1.35.2+k3s1")
-    for running, wanted in ((OLD, "v1.36"), (HALF_WAY, "v1.36"), (HALF_WAY, "v1.34.6+k3s1")):
+    for running, wanted in (
+        (OLD, "v1.36"),
+        (PARTLY_UPGRADED, "v1.36"),
+        (PARTLY_UPGRADED, "v1.34.6+k3s1"),
+    ):
         with pytest.raises(NodeError, match=r"nodes upgrade v1\.35$"):
             check_step(running, wanted)
 

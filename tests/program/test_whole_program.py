@@ -48,11 +48,11 @@ RECORDED: dict[tuple[sample.Change, ...], Recording] = {}
 def run(monkeypatch: pytest.MonkeyPatch, *changes: sample.Change) -> Recording:
     """Run the program. Cached, because each run takes two seconds."""
     if changes not in RECORDED:
-        RECORDED[changes] = run_again(monkeypatch, *changes)
+        RECORDED[changes] = rerun(monkeypatch, *changes)
     return RECORDED[changes]
 
 
-def run_again(
+def rerun(
     monkeypatch: pytest.MonkeyPatch,
     *changes: sample.Change,
     preview: bool = False,
@@ -99,7 +99,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
         "honeydue.cloudflare.check_conflicts.HostClaim.check", lambda *_: None
     )  # it asks Pulumi
 
-    def made(resource: Recorded) -> Mapping[str, Any]:
+    def on_create(resource: Recorded) -> Mapping[str, Any]:
         if any(name in resource.name for name in new):
             return {"id": ""}
         return vendor(resource)
@@ -107,7 +107,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     def nodes(count: int) -> dict[str, Recorded]:
         names = [{"name": f"honeydue-{number}"} for number in range(1, count + 1)]
         change = sample.config("cluster.nodes", names)
-        return {r.urn: r for r in run_again(monkeypatch, change, preview=True, outputs=made)}
+        return {r.urn: r for r in rerun(monkeypatch, change, preview=True, outputs=on_create)}
 
     before, after = nodes(3), nodes(5)
     assert before.keys() < after.keys()
@@ -138,14 +138,14 @@ def test_traffic_is_routed_only_after_the_nodes_serve_its_hosts(
     An old host or mode is therefore served until no traffic is routed to it.
     """
     recording = run(monkeypatch, *changes)
-    answers = recording.named(pre_deploy_job)
+    readiness = recording.named(pre_deploy_job)
     routes = {route.urn for route in recording.all("networking.k8s.io/v1:Ingress")}
-    assert len(routes & answers.depends_on) == 3
-    assert answers.inputs["delete"] == "sleep 30"
+    assert len(routes & readiness.depends_on) == 3
+    assert readiness.inputs["delete"] == "sleep 30"
     records = recording.all("DnsRecord")
     assert len(records) == 18
     for resource in (recording.named("edge-ssl"), *records):
-        assert answers.urn in resource.depends_on, resource.name
+        assert readiness.urn in resource.depends_on, resource.name
 
 
 def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
@@ -156,7 +156,7 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     If that is interrupted and reverted, Pulumi adopts the old object and then deletes it by name.
     """
     renamed = sample.both(
-        sample.row("admin", hosts=["panel"]),
+        sample.with_service("admin", hosts=["panel"]),
         sample.config("dns.adminHosts", ["panel"]),
         sample.config("redis.memory", "1Gi"),
     )
@@ -199,16 +199,16 @@ def test_pulumi_state_has_no_plaintext_secrets(monkeypatch: pytest.MonkeyPatch) 
     recording = run(monkeypatch, EVERYTHING)
     assert len(recording.requests) > 100
     for request in recording.requests:
-        clear = in_clear(request)
+        clear = plaintext(request)
         for secret in ("canary-", "PRIVATE KEY", "SampleHcloudToken", "sample-"):
             assert not shows(clear, secret), f"{request.get('name')} shows {secret}…"
 
 
-def in_clear(value: Any) -> str:
+def plaintext(value: Any) -> str:
     """All text that is not marked as secret."""
     if isinstance(value, dict):
-        return "" if SECRET in value.values() else "\n".join(map(in_clear, value.values()))
-    return "\n".join(map(in_clear, value)) if isinstance(value, list) else str(value)
+        return "" if SECRET in value.values() else "\n".join(map(plaintext, value.values()))
+    return "\n".join(map(plaintext, value)) if isinstance(value, list) else str(value)
 
 
 def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -242,9 +242,9 @@ def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
 
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: "cannot be had")
     with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
-        run_again(monkeypatch, preview=True, outputs=planned)
+        rerun(monkeypatch, preview=True, outputs=planned)
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFTOVER)
-    run_again(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
+    rerun(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
 
 
 @pytest.mark.parametrize(("error", "is_shown"), [("KeyboardInterrupt", False), ("KeyError", True)])

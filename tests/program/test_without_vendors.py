@@ -15,7 +15,7 @@ from tests.settings import sample
 
 from .recording import Recording
 from .test_dns import STANDBY
-from .test_whole_program import EVERYTHING, run, run_again
+from .test_whole_program import EVERYTHING, rerun, run
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return logged
 
 
-def take_away(hetzner: Running, cloudflare: FakeCloudflare) -> None:
+def make_unavailable(hetzner: Running, cloudflare: FakeCloudflare) -> None:
     for app in (hetzner.cloud.app, cloudflare.app):
         app.refuse("unavailable", times=5000)
 
@@ -47,10 +47,10 @@ def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
     preview: bool,
 ) -> None:
     monkeypatch.setattr(public, "IPV4_CIDRS", (*public.IPV4_CIDRS, "199.27.128.0/21"))
-    before = run_again(monkeypatch, EVERYTHING)
+    before = rerun(monkeypatch, EVERYTHING)
     assert "199.27.128.0/21" in str(before.one("hcloud:index/firewall:Firewall").inputs)
-    take_away(hetzner, cloudflare)
-    after = run_again(monkeypatch, EVERYTHING, preview=preview, state=before)
+    make_unavailable(hetzner, cloudflare)
+    after = rerun(monkeypatch, EVERYTHING, preview=preview, state=before)
     assert inputs(after) == inputs(before)
     assert sorted("Hetzner" in warning for warning in warnings) == [False, True]
 
@@ -58,35 +58,33 @@ def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
 def test_during_a_move_a_run_that_switches_no_traffic_needs_no_cloudflare(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = run_again(monkeypatch, STANDBY)
-    take_away(hetzner, cloudflare)
-    assert inputs(run_again(monkeypatch, STANDBY, state=before)) == inputs(before)
+    before = rerun(monkeypatch, STANDBY)
+    make_unavailable(hetzner, cloudflare)
+    assert inputs(rerun(monkeypatch, STANDBY, state=before)) == inputs(before)
 
 
 def test_no_server_is_created_while_hetzner_cannot_list_servers(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = run_again(monkeypatch)
-    take_away(hetzner, cloudflare)
+    before = rerun(monkeypatch)
+    make_unavailable(hetzner, cloudflare)
     monkeypatch.setattr("honeydue.clients.hetzner.time.sleep", lambda _: None)
     names = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
     with pytest.raises(OpsError, match="Hetzner"):
-        run_again(monkeypatch, sample.config("cluster.nodes", names), state=before)
+        rerun(monkeypatch, sample.config("cluster.nodes", names), state=before)
 
 
 @pytest.mark.parametrize("preview", [True, False])
 def test_a_rollback_calls_no_vendor_api(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
-    asked: list[object] = []
+    requests: list[object] = []
     states = [run(monkeypatch, change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
-        monkeypatch.setattr(app, "respond", asked.append)
+        monkeypatch.setattr(app, "respond", requests.append)
     monkeypatch.setenv(ROLLBACK, "1")
     for state in states:
-        after = run_again(
-            monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state
-        )
+        after = rerun(monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state)
         for name in ("workloads-api", "infrastructure"):
             assert after.named(name).inputs == state.named(name).inputs, "the file does not count"
-    assert asked == []
+    assert requests == []

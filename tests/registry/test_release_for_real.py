@@ -79,7 +79,7 @@ def operator(forge: Forge, forge_home: Home) -> Operator:
 
 
 @pytest.fixture(autouse=True)
-def _ask_this_registry(forge: Forge, monkeypatch: pytest.MonkeyPatch) -> None:
+def _use_this_registry(forge: Forge, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HONEYDUE_REGISTRY", f"http://{forge.server}")
 
 
@@ -138,11 +138,11 @@ def test_gitea_reports_token_permissions(forge: Forge) -> None:
 
 def test_an_invalid_token_is_reported(operator: Operator) -> None:
     server = operator.prefix.partition("/")[0]
-    wrong = Credentials(server, USER, "wrong-token").docker_config
-    stranger = Operator(
-        operator.app, operator.prefix, operator.environment | {"DOCKER_AUTH_CONFIG": wrong}
+    invalid = Credentials(server, USER, "wrong-token").docker_config
+    outsider = Operator(
+        operator.app, operator.prefix, operator.environment | {"DOCKER_AUTH_CONFIG": invalid}
     )
-    assert "honeydue:registry.token" in stranger.try_release(operator.commit()).stderr
+    assert "honeydue:registry.token" in outsider.try_release(operator.commit()).stderr
 
 
 def test_a_failed_step_is_reported_without_its_build_secret(
@@ -158,7 +158,7 @@ def test_a_failed_step_is_reported_without_its_build_secret(
     commit = operator.commit("--allow-empty")
     with_token = replace(operator, environment=operator.environment | {SECRET + "TOKEN": "canary"})
 
-    def said(target: str) -> str:
+    def build_output(target: str) -> str:
         image = Image(
             service="web", target=target, dockerfile="Dockerfile.private", secrets=["TOKEN"]
         )
@@ -169,11 +169,11 @@ def test_a_failed_step_is_reported_without_its_build_secret(
         module = (sys.executable, "-m", "honeydue.images.build")
         return with_token.run(*module, wanted.as_json()).stderr
 
-    private = said("private")
+    private = build_output("private")
     assert "not a git repository: [secret]" in private
     assert "canary" not in private
     assert "the build of web failed in Dockerfile.private, at [private 2/2] RUN" in private
-    assert "at [incomplete 1/1] COPY nothing /" in said("incomplete")
+    assert "at [incomplete 1/1] COPY nothing /" in build_output("incomplete")
 
 
 @pytest.mark.parametrize(

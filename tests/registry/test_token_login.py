@@ -103,12 +103,12 @@ def push(url: str, tag: str) -> str:
     with httpx.Client(headers={"Authorization": f"Bearer {signed('pushes')}"}) as client:
         upload = client.post(f"{url}/blobs/uploads/").raise_for_status().headers["Location"]
         client.put(f"{upload}&digest={digest}", content=blob).raise_for_status()
-        answer = client.put(
+        response = client.put(
             f"{url}/manifests/{tag}",
             json={"schemaVersion": 2, "config": config, "layers": []},
             headers={"Content-Type": kind.format("manifest")},
         ).raise_for_status()
-    return f"{WRITER.server}/{IMAGE}@{answer.headers['Docker-Content-Digest']}"
+    return f"{WRITER.server}/{IMAGE}@{response.headers['Docker-Content-Digest']}"
 
 
 @pytest.mark.parametrize("deletes", [True])

@@ -34,8 +34,8 @@ def test_an_agent_boots_but_rejects_server_only_options(tmp_path: Path) -> None:
     itself = replace(itself, public_ipv4=AGENT.public_ipv4)
     boot.write_disk(disk, text)
     assert boot.k3s_config(AgentConfig, disk, itself).node_name == "honeydue-4"
-    wrong = text.replace("    node-name:", "    secrets-encryption: true\n    node-name:")
-    boot.write_disk(disk, wrong)
+    invalid = text.replace("    node-name:", "    secrets-encryption: true\n    node-name:")
+    boot.write_disk(disk, invalid)
     with pytest.raises(BootError, match="secrets-encryption: unknown key"):
         boot.k3s_config(AgentConfig, disk, itself)
 

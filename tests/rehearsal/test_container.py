@@ -108,27 +108,27 @@ def mac(tmp_path: Path) -> Mac:
     return Mac(checkout, docker, {"PATH": f"{docker}:/usr/bin:/bin", "CONTAINER": "1"})
 
 
-def check_the_operators_way(mac: Mac) -> None:
+def check_operator_workflow(mac: Mac) -> None:
     code, out, err = mac.run("make rehearse")
     assert (code, out.splitlines()[-1]) == (0, "ran: "), err
     assert "running in the Docker container" in err
-    lead = 'eval "$(.venv/bin/python -m rehearsal env)"; PATH=$PATH:$PWD/.venv/bin; '
-    assert mac.run(lead + "cd ops; kubectl apply -f -", message="a manifest") == (
+    prefix = 'eval "$(.venv/bin/python -m rehearsal env)"; PATH=$PATH:$PWD/.venv/bin; '
+    assert mac.run(prefix + "cd ops; kubectl apply -f -", message="a manifest") == (
         (0, f"{mac.checkout}/ops: apply -f - a manifest\n", "")
     )
     own = "import sys; print(sys.prefix)"
-    assert mac.run(lead + f"python -c '{own}'") == (0, f"{mac.checkout}/.venv\n", "")
-    assert mac.run(lead + "python -m rehearsal lose server")[:2] == (0, "ran: lose server\n")
-    _, _, err = mac.run(lead + "make down; ops status")
+    assert mac.run(prefix + f"python -c '{own}'") == (0, f"{mac.checkout}/.venv\n", "")
+    assert mac.run(prefix + "python -m rehearsal lose server")[:2] == (0, "ran: lose server\n")
+    _, _, err = mac.run(prefix + "make down; ops status")
     assert err.endswith("  fix: make rehearse; for production, open a new shell\n")
     assert mac.run("make reset")[0] == 0
     assert mac.run("make down") == (0, "nothing was running\n", "")
 
 
 def test_the_operators_commands_run_in_one_container(mac: Mac) -> None:
-    check_the_operators_way(mac)
-    asked = [words[0] for words in mac.calls()]
-    assert [word for word in asked if word != "exec"] == ["run", "stop", "rm"]
+    check_operator_workflow(mac)
+    subcommands = [words[0] for words in mac.calls()]
+    assert [word for word in subcommands if word != "exec"] == ["run", "stop", "rm"]
 
 
 def test_container_keeps_its_own_virtualenv_and_caches(mac: Mac) -> None:

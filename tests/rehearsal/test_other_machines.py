@@ -29,7 +29,7 @@ CAPABILITIES: Final = (
     *("NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
 )
 REFUSED: Final = ("unshare", "setns", "mount", "umount2", "pivot_root")
-AUTHORITIES: Final = "/authorities.pem"
+CA_BUNDLE: Final = "/authorities.pem"
 HEALTHY: Final = "honeydue rehearsal: healthy"
 BACK_UP: Final = (
     'eval "$(.venv/bin/python -m rehearsal env)"; '
@@ -48,7 +48,7 @@ def root(tmp_path: Path) -> Iterator[Path]:
         check=True,
         stdout=subprocess.DEVNULL,
     )
-    shutil.copy("/etc/ssl/certs/ca-certificates.crt", f"{root}{AUTHORITIES}")
+    shutil.copy("/etc/ssl/certs/ca-certificates.crt", f"{root}{CA_BUNDLE}")
     shutil.copy("/etc/hosts", root / "etc")
     operator = Operator.in_folder(root)
     (operator.checkout / ".venv").unlink()
@@ -67,7 +67,7 @@ def run(root: Path, *command: str, user: int = 0) -> str:
     variables = {
         "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         "HONEYDUE_REHEARSAL_CACHE": cache_folder(),
-        **dict.fromkeys(("SSL_CERT_FILE", "PIP_CERT", "CURL_CA_BUNDLE"), AUTHORITIES),
+        **dict.fromkeys(("SSL_CERT_FILE", "PIP_CERT", "CURL_CA_BUNDLE"), CA_BUNDLE),
     }
     spec["process"] = {
         "args": command,
@@ -78,9 +78,9 @@ def run(root: Path, *command: str, user: int = 0) -> str:
     }
     spec["root"]["readonly"] = False
     # Omit the official providers, to also test a first run with our fakes.
-    for made in cache_folder().glob("*/.made"):
-        if not made.parent.name.startswith(binaries.KUBERNETES_PLUGIN.name):
-            folder = str(made.parent)
+    for marker in cache_folder().glob("*/.made"):
+        if not marker.parent.name.startswith(binaries.KUBERNETES_PLUGIN.name):
+            folder = str(marker.parent)
             spec["mounts"].append(
                 {"source": folder, "destination": folder, "options": ["bind", "ro"]}
             )

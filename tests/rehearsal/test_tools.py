@@ -14,7 +14,7 @@ from rehearsal.home import REPOSITORY, RehearsalError
 from rehearsal.tools import binaries, cache, conda, download, go
 from rehearsal.tools.download import Download
 
-WRONG = "0" * 64
+BAD_CHECKSUM = "0" * 64
 
 
 @pytest.fixture(autouse=True)
@@ -29,7 +29,7 @@ def release(tmp_path: Path) -> Download:
     with tarfile.open(archive, "w:gz") as tar:
         tar.add(__file__, "pulumi/pulumi")
     digest = hashlib.sha256(archive.read_bytes()).hexdigest()
-    checksums.write_text(f"{WRONG}  y.tar.gz\n{digest}  x.tar.gz\n")
+    checksums.write_text(f"{BAD_CHECKSUM}  y.tar.gz\n{digest}  x.tar.gz\n")
     return Download(archive.as_uri(), checksums.as_uri(), ("pulumi",))
 
 
@@ -41,8 +41,8 @@ def test_an_upstream_release_is_preferred_to_conda_forge(release: Download) -> N
 def test_a_wrong_checksum_is_an_error_and_starts_no_build(
     release: Download, tmp_path: Path
 ) -> None:
-    (tmp_path / "sums").write_text(WRONG)
-    with pytest.raises(RehearsalError, match=f"upstream checksum list specifies {WRONG}"):
+    (tmp_path / "sums").write_text(BAD_CHECKSUM)
+    with pytest.raises(RehearsalError, match=f"upstream checksum list specifies {BAD_CHECKSUM}"):
         cache.make(replace(binaries.PULUMI, release=release))
 
 
@@ -75,13 +75,15 @@ def test_an_interrupted_download_starts_no_build(
 def test_a_pinned_checksum_overrides_the_published_one(
     release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "pinned").write_text(f"# A comment.\n\n{WRONG}  {release.archive}\n")
+    (tmp_path / "pinned").write_text(f"# A comment.\n\n{BAD_CHECKSUM}  {release.archive}\n")
     monkeypatch.setattr(download, "PINNED", tmp_path / "pinned")
-    with pytest.raises(RehearsalError, match=f"pinned specifies {WRONG}"):
+    with pytest.raises(RehearsalError, match=f"pinned specifies {BAD_CHECKSUM}"):
         release.fetch(tmp_path / "bin")
 
 
-@pytest.mark.parametrize("line", [f"{WRONG[1:]}  https://a.test/b", WRONG, "<<<<<<< HEAD"])
+@pytest.mark.parametrize(
+    "line", [f"{BAD_CHECKSUM[1:]}  https://a.test/b", BAD_CHECKSUM, "<<<<<<< HEAD"]
+)
 def test_a_damaged_pin_is_an_error_and_not_a_missing_pin(
     release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:

@@ -101,6 +101,6 @@ class Production:
 def _built(plan: Plan) -> Release:
     if len(plan.release.digests) == len(plan.release.commits):
         return plan.release
-    keys = [build.key(row) for row, build in plan.settings.builds.items()]
+    keys = [build.key(service) for service, build in plan.settings.builds.items()]
     built = {key: f"sha256:{sha256(key.encode()).hexdigest()}" for key in keys}
     return Release.of(plan.settings, built | plan.release.digests)

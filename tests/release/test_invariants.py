@@ -264,16 +264,16 @@ MORE: Final[dict[str, Callable[[World], World]]] = OPERATIONS | {
 
 @pytest.mark.parametrize("first", OPERATIONS)
 def test_the_invariants_hold_for_every_sequence_of_up_to_four_operations(first: str) -> None:
-    def go_on(world: World, name: str, left: int) -> None:
+    def explore(world: World, name: str, left: int) -> None:
         try:
             after = OPERATIONS[name](world)
             for following in OPERATIONS if left else ():
-                go_on(after, following, left - 1)
+                explore(after, following, left - 1)
         except AssertionError as error:
             error.add_note(f"after: {name}")
             raise
 
-    go_on(first_world(), first, 3)
+    explore(first_world(), first, 3)
 
 
 @hypothesis.given(strategies.lists(strategies.sampled_from([*MORE]), min_size=5, max_size=20))

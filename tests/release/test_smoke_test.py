@@ -24,7 +24,7 @@ NOBODY = "http://127.0.0.1:9/"
 @pytest.fixture(scope="module")
 def site() -> Iterator[str]:
     @Request.application
-    def answer(request: Request) -> Response:
+    def respond(request: Request) -> Response:
         if request.path == "/hang":
             time.sleep(2)
         targets = {"/loop": "/loop", "/away": NOBODY, "/hang": "/200"}
@@ -32,7 +32,7 @@ def site() -> Iterator[str]:
             return redirect(targets[request.path])
         return Response(status=int(request.path[1:]))
 
-    listener = Listener(answer).start()
+    listener = Listener(respond).start()
     yield listener.url
     listener.stop()
 
@@ -52,10 +52,10 @@ def test_an_error_fails_a_release_unless_it_was_there_before(
 ) -> None:
     monkeypatch.setattr(urls, "RESPONSE_SECONDS", 0.2 if path == "hang" else 60)
     url = f"{site}/{path}"
-    answers = urls.check([UrlCheck("api", url, [302])])
+    responses = urls.check([UrlCheck("api", url, [302])])
     with pytest.raises(OpsError, match=f"{url}: .*{cause}"):
-        smoke_test.judge(answers, [])
-    assert "as it did before" in smoke_test.judge(answers, [url])[0]
+        smoke_test.judge(responses, [])
+    assert "as it did before" in smoke_test.judge(responses, [url])[0]
 
 
 def test_only_connection_failures_are_blamed_on_the_network() -> None:
@@ -68,11 +68,13 @@ def test_a_route_with_a_password_must_ask_for_it(
 ) -> None:
     guard = [{**PASSWORD[0], "path": "/staff"}]
     config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
-    ask = urls._request
+    original_request = urls._request
 
     def at_the_site(one: UrlCheck) -> urls.UrlResult:
-        return ask(replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}"))
+        return original_request(
+            replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}")
+        )
 
     monkeypatch.setattr(urls, "_request", at_the_site)
-    answers = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
-    assert [answer.error for answer in answers] == ["", health.OPEN if status == 200 else ""]
+    responses = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
+    assert [response.error for response in responses] == ["", health.OPEN if status == 200 else ""]

@@ -99,14 +99,14 @@ def certificate(*, begins: int = -1, expires: int = 30, ca: bool = True) -> str:
     """Return a self-signed PEM certificate, valid between these days from now."""
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "sample")])
     key, now = ed25519.Ed25519PrivateKey.generate(), datetime.now(UTC)
-    made = (
+    generated = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now + timedelta(days=begins))
         .not_valid_after(now + timedelta(days=expires))
         .add_extension(x509.BasicConstraints(ca=ca, path_length=None), critical=True)
         .sign(key, None)
     )
-    return made.public_bytes(Encoding.PEM).decode()
+    return generated.public_bytes(Encoding.PEM).decode()
 
 
 Change = Callable[[dict[str, Any]], None]
@@ -132,7 +132,7 @@ def env(key: str, value: object) -> Change:
     return config(f"environment.{key}", value)
 
 
-def row(name: str, **fields: object) -> Change:
+def with_service(name: str, **fields: object) -> Change:
     """Add a service, or change its fields."""
 
     def change(stack: dict[str, Any]) -> None:
@@ -151,15 +151,15 @@ def both(*changes: Change) -> Change:
 
 FOREIGN: Final = f"gotenberg/gotenberg:8@{DIGEST}"
 GROWN: Final = both(
-    row("api", preDeploy={"command": ["migrate"], "environment": {"LOCK_TIMEOUT": "5s"}}),
-    row(
+    with_service("api", preDeploy={"command": ["migrate"], "environment": {"LOCK_TIMEOUT": "5s"}}),
+    with_service(
         "web",
         build={"path": "../web", "commit": "9f3c2ab"},
         **{"port": 3000, "hosts": ["app", "@/app"], "calls": ["api", "pdf"]},
     ),
-    row("agent", image=FOREIGN, calls=["api"], readsPods=True, secrets=["B2_KEY_ID"]),
-    row("pdf", image=FOREIGN, port=3000),
-    row("cleanup", extends="api", command=["cleanup"], schedule="0 3 * * *"),
+    with_service("agent", image=FOREIGN, calls=["api"], readsPods=True, secrets=["B2_KEY_ID"]),
+    with_service("pdf", image=FOREIGN, port=3000),
+    with_service("cleanup", extends="api", command=["cleanup"], schedule="0 3 * * *"),
 )
 """The table after some weeks."""
 

@@ -11,7 +11,7 @@ from honeydue.config import checks
 from honeydue.errors import OpsError
 from honeydue.release.upgrade import require_declared_egress
 from tests.settings import sample
-from tests.settings.sample import GONE, both, config, env, row
+from tests.settings.sample import GONE, both, config, env, with_service
 
 PASSWORD: Final = "p@ss/word: #100%?"
 DATABASE: Final = {"host": "pg.vendor.net", "name": "a b", "user": "me@db", "password": PASSWORD}
@@ -34,8 +34,8 @@ def test_a_service_gets_its_own_database_variables_and_the_port_is_open() -> Non
     settings = sample.settings(
         ANOTHER_PRODUCT,
         config("database", DATABASE),
-        row("api", database=forms, egress=[587]),
-        row("cleanup", extends="api"),
+        with_service("api", database=forms, egress=[587]),
+        with_service("cleanup", extends="api"),
     )
     values = settings.values_of(settings.services["cleanup"])
     url = urlsplit(values["URL"])
@@ -50,12 +50,12 @@ def test_a_service_gets_its_own_database_variables_and_the_port_is_open() -> Non
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (both(ANOTHER_PRODUCT, row("api", database={"A": "url"})), "service api needs it"),
+        (both(ANOTHER_PRODUCT, with_service("api", database={"A": "url"})), "service api needs it"),
         (config("database.host", "pg.vendor.net"), "reads it from honeydue:environment.DB_HOST"),
-        (row("api", database={"SECRET_KEY": "url"}), "is defined twice"),
-        (row("api", release_command="migrate"), "write preDeploy"),
-        (row("api", build="."), "write build: {}"),
-        (row("api", build={"context": "../web"}), "a directory in the repository"),
+        (with_service("api", database={"SECRET_KEY": "url"}), "is defined twice"),
+        (with_service("api", release_command="migrate"), "write preDeploy"),
+        (with_service("api", build="."), "write build: {}"),
+        (with_service("api", build={"context": "../web"}), "a directory in the repository"),
         (config("operator.apiCidrs", ["2001:db8::/64"]), "reached by IPv4"),
     ],
 )
@@ -75,8 +75,10 @@ def test_an_error_says_what_to_declare(change: sample.Change, words: str) -> Non
 def test_an_unreachable_service_address_gets_a_warning(
     url: str, calls: list[str], words: list[str]
 ) -> None:
-    doubts = checks.warnings(sample.settings(row("admin", environment={"API": url}, calls=calls)))
-    assert all(end in cause for end, (_, cause, _) in zip(words, doubts, strict=True))
+    warnings = checks.warnings(
+        sample.settings(with_service("admin", environment={"API": url}, calls=calls))
+    )
+    assert all(end in cause for end, (_, cause, _) in zip(words, warnings, strict=True))
 
 
 def test_the_upgrade_closes_no_port_without_confirmation() -> None:
@@ -88,4 +90,6 @@ def test_the_upgrade_closes_no_port_without_confirmation() -> None:
     require_declared_egress(sample.settings(), of_version_2(443, 587, 2197, 5432))
     with pytest.raises(OpsError, match=r"api: egress: \[9200\]"):
         require_declared_egress(sample.settings(), of_version_2(443, 9200))
-    require_declared_egress(sample.settings(row("api", egress=[])), of_version_2(443, 9200))
+    require_declared_egress(
+        sample.settings(with_service("api", egress=[])), of_version_2(443, 9200)
+    )

@@ -11,7 +11,7 @@ from honeydue.config import middlewares
 from honeydue.config.services import Middleware
 from honeydue.release import smoke_test
 
-from .sample import config, problems, row, settings
+from .sample import config, problems, settings, with_service
 
 HEADERS: Final = {"headers": {"frameDeny": True}}
 LIMIT: Final = {"rateLimit": {"average": 5}}
@@ -21,10 +21,10 @@ USERS: Final = config("secrets.USERS", "anna:$2y$05$abcdefghijklmnopqrstuv\n\nbe
 
 def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
     entries = [HEADERS, {"path": "/a", **LOGIN}, {"host": "api", "path": "/a/b", **LIMIT}]
-    table = settings(USERS, row("api", middlewares=entries), stack="prod").services
+    services = settings(USERS, with_service("api", middlewares=entries), stack="prod").services
     by_route = {
         route.host.removesuffix("myhoneydue.com") + route.path: [entry.kind for entry in chain]
-        for route, chain in middlewares.chains(table).items()
+        for route, chain in middlewares.chains(services).items()
     }
     assert by_route == {
         "api./": ["headers"],
@@ -37,16 +37,22 @@ def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
 
 
 def test_a_path_with_a_password_does_not_fall_back_to_a_route_without_middlewares() -> None:
-    table = settings(USERS, row("admin", middlewares=[{"path": "/users", **LOGIN}])).services
+    services = settings(
+        USERS, with_service("admin", middlewares=[{"path": "/users", **LOGIN}])
+    ).services
     assert all(
-        chain for route, chain in middlewares.chains(table).items() if route.service_name == "admin"
+        chain
+        for route, chain in middlewares.chains(services).items()
+        if route.service_name == "admin"
     )
 
 
 def test_a_middleware_takes_no_path_from_another_service() -> None:
-    panel = row("admin", hosts=["admin", "@/panel"])
-    table = settings(panel, row("api", middlewares=[{"path": "/panel/x", **LIMIT}])).services
-    assert [route.host for route in middlewares.chains(table) if route.path == "/panel/x"] == [
+    panel = with_service("admin", hosts=["admin", "@/panel"])
+    services = settings(
+        panel, with_service("api", middlewares=[{"path": "/panel/x", **LIMIT}])
+    ).services
+    assert [route.host for route in middlewares.chains(services) if route.path == "/panel/x"] == [
         "api.myhoneydue.com"
     ]
 
@@ -62,7 +68,7 @@ def test_a_middleware_takes_no_path_from_another_service() -> None:
     ],
 )
 def test_an_invalid_entry_is_reported(entry: Any, words: str) -> None:
-    (problem,) = problems(row("api", middlewares=[HEADERS, entry]))
+    (problem,) = problems(with_service("api", middlewares=[HEADERS, entry]))
     assert problem.setting.startswith("honeydue:services.api.middlewares[1]")
     assert words in str(problem)
     assert "hunter2" not in str(problem)
@@ -70,7 +76,9 @@ def test_an_invalid_entry_is_reported(entry: Any, words: str) -> None:
 
 @pytest.mark.parametrize("users", ["anna:hunter2", None])
 def test_the_list_of_users_must_be_there_and_have_hashes(users: str | None) -> None:
-    (problem,) = problems(row("admin", middlewares=[LOGIN]), config("secrets.USERS", users))
+    (problem,) = problems(
+        with_service("admin", middlewares=[LOGIN]), config("secrets.USERS", users)
+    )
     assert problem.setting == "honeydue:secrets.USERS"
     assert "hunter2" not in str(problem)
 
@@ -91,8 +99,11 @@ def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: 
 
 
 def test_expected_statuses_are_those_of_health_checks_and_of_routes_with_a_password() -> None:
-    rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
-    parsed = settings(USERS, *rows)
+    services = (
+        with_service("admin", middlewares=[LOGIN]),
+        with_service("api", middlewares=[{"path": "/x", **LOGIN}]),
+    )
+    parsed = settings(USERS, *services)
     checks = smoke_test.checks(parsed.services)
     assert {one.url: one.expected for one in checks if one.expected} == {
         "https://admin.myhoneydue.com/": [401],

@@ -27,7 +27,7 @@ ODD: Final[tuple[Any, ...]] = (
 )
 
 
-def told(change: Change) -> str:
+def error_output(change: Change) -> str:
     """Return everything that an error could print: its message, repr and traceback."""
     stack = copy.deepcopy(CONFIG)
     change(stack)
@@ -51,13 +51,13 @@ def paths(value: Any, path: str = "") -> Iterator[str]:
 @pytest.mark.parametrize("path", [*paths(CONFIG), "envFil"])
 def test_error_for_an_odd_setting_hides_its_value(path: str) -> None:
     for odd in ODD:
-        assert SECRET not in told(config(path, odd))
+        assert SECRET not in error_output(config(path, odd))
 
 
 def test_error_for_an_odd_variable_hides_its_value() -> None:
     for name in (*(variable.name for variable in ENVIRONMENT), "SECRET_KEY", "PORT", "UNKNOWN_KEY"):
         for odd in ODD:
-            assert SECRET not in told(env(name, odd))
+            assert SECRET not in error_output(env(name, odd))
 
 
 def test_valid_settings_hide_their_secrets_when_printed() -> None:

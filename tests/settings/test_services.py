@@ -11,7 +11,7 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.release.smoke_test import public_urls
 
-from .sample import CONFIG, FOREIGN, GONE, GROWN, config, env, problems, row, settings
+from .sample import CONFIG, FOREIGN, GONE, GROWN, config, env, problems, settings, with_service
 
 REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("volumes", "bucket", {"volumes": ["data:/data"]}),
@@ -43,14 +43,14 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
 
 @pytest.mark.parametrize(("field", "words", "fields"), REFUSED)
 def test_an_invalid_field_is_reported_with_its_service(field: str, words: str, fields: Any) -> None:
-    (problem,) = problems(row("new", **{"image": FOREIGN, **fields}))
+    (problem,) = problems(with_service("new", **{"image": FOREIGN, **fields}))
     assert problem.setting == f"honeydue:services.new.{field}".rstrip(".")
     assert words in str(problem)
 
 
 def test_all_problems_of_a_service_are_reported_together() -> None:
-    wrong = row("new", image="nginx", user=0, calls=["nobody"], secrets=["TOKEN"])
-    assert [problem.setting.removeprefix("honeydue:") for problem in problems(wrong)] == [
+    invalid = with_service("new", image="nginx", user=0, calls=["nobody"], secrets=["TOKEN"])
+    assert [problem.setting.removeprefix("honeydue:") for problem in problems(invalid)] == [
         *("secrets.TOKEN", "services.new.calls[0]", "services.new.image", "services.new.user")
     ]
 
@@ -92,6 +92,6 @@ def test_only_routes_to_a_health_check_are_checked() -> None:
 
 def test_a_migration_with_its_own_database_host_gets_a_warning() -> None:
     migration = {"command": ["migrate"], "environment": {"DB_HOST": "direct.vendor.net"}}
-    ((place, cause, _),) = warnings(settings(row("api", preDeploy=migration)))
+    ((place, cause, _),) = warnings(settings(with_service("api", preDeploy=migration)))
     assert place == ("services", "api", "preDeploy", "environment", "DB_HOST")
     assert "directHost" in cause

@@ -46,21 +46,21 @@ class Pod(ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, idle: float = TIMEOUT_SECONDS) -> None:
-        super().__init__(("127.0.0.1", 0), _Answer)
+        super().__init__(("127.0.0.1", 0), _Handler)
         self.idle = idle
-        self.began = threading.Event()
+        self.started = threading.Event()
         """The first byte of an upload is there."""
-        self.parted = threading.Event()
+        self.disconnected = threading.Event()
         """A connection was idle until one of both sides has closed it."""
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-class _Answer(BaseHTTPRequestHandler):
+class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     server: Pod
 
     def do_GET(self) -> None:
-        self._answer()
+        self._respond()
 
     def do_PUT(self) -> None:
         """Reads what it is sent. It crashes at /crash, and has an error at /error."""
@@ -74,11 +74,11 @@ class _Answer(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.rfile.read(1)
-        self.server.began.set()
+        self.server.started.set()
         self.rfile.read(int(self.headers["Content-Length"]) - 1)
-        self._answer()
+        self._respond()
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         body = json.dumps(dict(self.headers)).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
@@ -90,11 +90,11 @@ class _Answer(BaseHTTPRequestHandler):
         except TimeoutError:
             # Any later request arrives on a connection that is closing.
             self.close_connection = True
-            self.server.parted.set()
+            self.server.disconnected.set()
             self.connection.settimeout(TIMEOUT_SECONDS)
             self.connection.recv(1)
         if self.close_connection:
-            self.server.parted.set()
+            self.server.disconnected.set()
 
     def log_message(self, *_: object) -> None:
         pass
@@ -109,7 +109,9 @@ class Traefik:
         self.websecure = ports[443]
         self.edge = edge
 
-    def ask(self, method: str = "GET", *, source: str = "127.0.0.1", **more: Any) -> httpx.Response:
+    def request(
+        self, method: str = "GET", *, source: str = "127.0.0.1", **more: Any
+    ) -> httpx.Response:
         transport = httpx.HTTPTransport(local_address=source)
         with httpx.Client(transport=transport, timeout=TIMEOUT_SECONDS) as client:
             headers = {"Host": HOST, "X-Forwarded-For": "198.51.100.7"}
@@ -117,7 +119,7 @@ class Traefik:
                 method, "http://{}:{}/".format(*self.web), headers=headers, **more
             )
 
-    def ask_by_tls(self, shown: Pair | None = None, *, sni: str = HOST) -> int:
+    def request_over_tls(self, shown: Pair | None = None, *, sni: str = HOST) -> int:
         """Request HOST over TLS and return the status, or 0 if the connection was closed."""
         with _client(shown) as client:
             try:
@@ -192,7 +194,7 @@ def running(
     ) as process:
         traefik = Traefik(process, ports, edge)
         try:
-            soon(lambda: not traefik.refuses() and traefik.ask().status_code == 200)
+            soon(lambda: not traefik.refuses() and traefik.request().status_code == 200)
             yield traefik
         finally:
             process.kill()
@@ -201,9 +203,9 @@ def running(
             pod.server_close()
 
 
-@pytest.mark.parametrize(("grace", "answer"), [("60s", b"HTTP/1.1 200 OK"), ("1s", b"")])
+@pytest.mark.parametrize(("grace", "response"), [("60s", b"HTTP/1.1 200 OK"), ("1s", b"")])
 def test_terminating_traefik_finishes_uploads_and_refuses_new_connections(
-    tmp_path: Path, grace: str, answer: bytes
+    tmp_path: Path, grace: str, response: bytes
 ) -> None:
     """Traefik's own timeout is ten seconds. With one second the same upload is cut off."""
     pod = Pod()
@@ -212,12 +214,12 @@ def test_terminating_traefik_finishes_uploads_and_refuses_new_connections(
         socket.create_connection(traefik.web, TIMEOUT_SECONDS) as upload,
     ):
         upload.sendall(f"POST / HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: 2\r\n\r\n1".encode())
-        assert pod.began.wait(TIMEOUT_SECONDS)
+        assert pod.started.wait(TIMEOUT_SECONDS)
         traefik.process.send_signal(signal.SIGTERM)
         soon(traefik.refuses)
-        if answer:
+        if response:
             upload.sendall(b"2")
-        assert upload.recv(15) == answer
+        assert upload.recv(15) == response
         assert traefik.process.wait(TIMEOUT_SECONDS) == 0
 
 
@@ -231,8 +233,8 @@ def test_traefik_closes_an_idle_connection_before_the_pod_does(
     """Otherwise, as with Traefik's default of 90 s, a POST can hit a closing connection."""
     pod = Pod(idle)
     with running(tmp_path, pod, "idleConnTimeout=4s", kept) as traefik:
-        assert pod.parted.wait(TIMEOUT_SECONDS)
-        assert traefik.ask("POST", content=b"12").status_code == status
+        assert pod.disconnected.wait(TIMEOUT_SECONDS)
+        assert traefik.request("POST", content=b"12").status_code == status
 
 
 def test_application_errors_count_but_aborted_uploads_do_not(
@@ -276,20 +278,20 @@ def test_query_tokens_are_not_in_the_access_log(tmp_path: Path, k3s: str, has_pa
 
 def test_forwarded_headers_are_trusted_only_from_cloudflare(tmp_path: Path) -> None:
     with running(tmp_path, Pod()) as traefik:
-        forwarded = traefik.ask(source=traefik.edge).json()["X-Forwarded-For"]
+        forwarded = traefik.request(source=traefik.edge).json()["X-Forwarded-For"]
         assert forwarded == f"198.51.100.7, {traefik.edge}"
-        assert traefik.ask().json()["X-Forwarded-For"] == "127.0.0.1"
+        assert traefik.request().json()["X-Forwarded-For"] == "127.0.0.1"
 
 
 def test_port_443_requires_cloudflares_client_certificate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     certificate, key = self_signed("Cloudflare", ca=True)
-    authority = Pair(tmp_path / "ca.crt", tmp_path / "ca.key")
-    authority.crt.write_bytes(certificate)
-    authority.key.write_bytes(key)
-    shown = issue(authority, Pair(tmp_path / "edge.crt", tmp_path / "edge.key"), name="edge")
+    ca_pair = Pair(tmp_path / "ca.crt", tmp_path / "ca.key")
+    ca_pair.crt.write_bytes(certificate)
+    ca_pair.key.write_bytes(key)
+    shown = issue(ca_pair, Pair(tmp_path / "edge.crt", tmp_path / "edge.key"), name="edge")
     monkeypatch.setattr(kubernetes_values, "ORIGIN_PULL_CA", certificate.decode())
     with running(tmp_path, Pod()) as traefik:
-        assert traefik.ask_by_tls(shown) == 200
-        assert traefik.ask_by_tls() == traefik.ask_by_tls(sni="other.test") == 0
+        assert traefik.request_over_tls(shown) == 200
+        assert traefik.request_over_tls() == traefik.request_over_tls(sni="other.test") == 0

@@ -89,5 +89,5 @@ def _sign(
         lifetime=lifetime,
         uses=("digital_signature", "key_encipherment", "client_auth", "server_auth"),
         hosts=[name.lower() for name in hostnames],
-        authority=x509.load_pem_x509_certificate(pair["certificate"].encode()),
+        ca_certificate=x509.load_pem_x509_certificate(pair["certificate"].encode()),
     )

@@ -257,7 +257,7 @@ class Cloud:
         machine = self.machine(call.state, server)
         call.after(lambda: notify(machine))
 
-    def tell_update(self, call: Call, server: Record) -> None:
+    def notify_update(self, call: Call, server: Record) -> None:
         if server["power"] == "on":
             self.after(call, server, self.datacenter.update)
 

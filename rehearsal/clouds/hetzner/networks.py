@@ -61,7 +61,7 @@ def declare(cloud: Cloud) -> None:
         # As documented: servers that are attached are detached, and that is no error.
         for server, attached in members(call.state, network):
             server["private_net"].remove(attached)
-            cloud.tell_update(call, server)
+            cloud.notify_update(call, server)
 
     def shown(call: Call, network: Record) -> Record:
         return network | {"servers": [server["id"] for server, _ in members(call.state, network)]}
@@ -124,5 +124,5 @@ def declare(cloud: Cloud) -> None:
     def attach_to_network(call: Call, network: int, ip: Address) -> Reply:
         server, attached = cloud.unlocked(call, "servers"), get(call.state, "networks", network)
         attach(call.state, attached, server, ip)
-        cloud.tell_update(call, server)
+        cloud.notify_update(call, server)
         return cloud.acted(call, "attach_to_network", server=server, network=attached)
