@@ -193,13 +193,8 @@ def describe(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     for drift in live.drifts if rebuild.is_full else ():
         yield "drift", paint(f"the manual change to {drift.name} will be lost", "yellow")
     if rebuild.tagged:
-        yield (
-            "images",
-            f"{', '.join(rebuild.tagged)} will use the registry image that is tagged with the ",
-        )
-        "commit"
-        yield "", "If someone else may have pushed that tag, build the images instead: "
-        f"{rebuild.command(build=True)}"
+        yield "images", f"{', '.join(rebuild.tagged)} will use the image tagged with the commit"
+        yield "", f"If someone else may have pushed that tag: {rebuild.command(build=True)}"
     if rebuild.to_build:
         yield "images", f"{', '.join(rebuild.to_build)} will be built"
 

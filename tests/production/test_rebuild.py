@@ -23,6 +23,7 @@ STEPS = (
 
 def test_a_lost_state_is_rebuilt_despite_a_kill_at_every_step(operator: Operator) -> None:
     before, old_keys = operator.servers(), operator.output("kubeconfig-operator")
+    operator.run("pulumi", "config", "rm", "honeydue:images")
     operator.rehearsal("lose", "state")
     operator.must("pulumi", "stack", "init", "rehearsal")
     refused = operator.run("pulumi", "up", "--yes")
@@ -31,6 +32,7 @@ def test_a_lost_state_is_rebuilt_despite_a_kill_at_every_step(operator: Operator
     state = operator.must("pulumi", "stack", "export")
     refused = operator.run(*OPS, "rebuild", "--yes")
     assert str(operator.home / "state") in refused.out
+    assert "ops rebuild --build" in refused.out
     assert "type the stack's name" in refused.err
     assert operator.must("pulumi", "stack", "export") == state
 
