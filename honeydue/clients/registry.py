@@ -96,8 +96,10 @@ class Credentials:
         client = httpx.Client(headers=headers, timeout=self.timeout, verify=trusted_cas())
         try:
             with client:
-                response = client.request(method, url)
+                # Some public registries redirect to a mirror, which must never get credentials.
+                response = client.request(method, url, follow_redirects=not self.username)
                 if response.status_code == 401:
+                    url = str(response.url)
                     login = self._log_in(response.headers.get("WWW-Authenticate", ""), url)
                     response = client.request(method, url, headers={"Authorization": login})
         except (httpx.HTTPError, OSError) as error:

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
 import pytest
+from werkzeug.utils import redirect
 
-from honeydue.clients.registry import Credentials
+from honeydue.clients.registry import Credentials, pull_failure
 from honeydue.errors import OpsError
 from honeydue.release.pruning import prune_images
 from ops.vendors import images
@@ -73,6 +75,19 @@ def test_a_running_image_missing_from_the_registry_is_reported(
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:9")
     with pytest.raises(OpsError, match="could not check whether"):
         images.missing(stack(), cluster("0000001"))
+
+
+@pytest.mark.usefixtures("folder")
+def test_only_anonymous_lookups_follow_redirects(monkeypatch: pytest.MonkeyPatch) -> None:
+    mirror = f"{os.environ['HONEYDUE_REGISTRY']}/v2/library/app/manifests/{digest('1')}"
+    listener = Listener(redirect(mirror, 307)).start()
+    monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
+    image = f"{CREDENTIALS.server}/library/app:1@{digest('1')}"
+    try:
+        assert pull_failure(image, None) == ""
+        assert "HTTP 307" in pull_failure(image, CREDENTIALS)
+    finally:
+        listener.stop()
 
 
 def test_prune_keeps_running_recorded_and_manually_tagged_images(folder: Path) -> None:
