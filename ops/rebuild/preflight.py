@@ -105,7 +105,11 @@ def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
 def _hetzner(rebuild: Rebuild) -> None:
     cluster = rebuild.settings.cluster
     hetzner = rebuild.stack.settings.hetzner(optional=True)
-    rebuild.losses = Losses.of(rebuild.stack)
+    try:
+        rebuild.losses = Losses.of(rebuild.stack)
+    except OpsError:  # The cluster check can still find dead nodes to take out of DNS.
+        rebuild.losses = Losses(servers=sorted(rebuild.stack.outputs().get("nodes", ())))
+        raise
     project = Project.read(hetzner, rebuild.settings.labels)
     rebuild.to_order = {
         node.name: Placement(node.server_type, cluster.location_of(node))

@@ -158,7 +158,7 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     _take_dead_nodes_out(plan)
     _require_exclusive_access(plan)
     dns.note_parked(plan.stack, plan.dead_nodes)
-    if not plan.is_full:
+    if plan.knows_losses and not plan.is_full:
         _keep_the_cluster_usable(plan)
 
 
@@ -175,11 +175,10 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
 def _take_dead_nodes_out(plan: Rebuild) -> None:
     """Take failed nodes out of DNS, without locking the stack: a stale lock must not delay it."""
     stack = plan.stack
-    if Losses.of(stack) != plan.losses:
+    if plan.knows_losses and Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
     if dead := plan.dead_nodes:
-        dns.set_parked(stack, {*plan.losses.servers} - {*dead}, parked=False)  # Some must remain.
-        dns.set_parked(stack, dead, parked=True)
+        dns.take_out(stack, dead, others={*plan.losses.servers} - {*dead})
         stack.changes.append("DNS")
         say(f"Cloudflare no longer sends users to {', '.join(dead)}.")
 

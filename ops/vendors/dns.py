@@ -9,7 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from honeydue.clients.cloudflare import CREATED_BY, node_of_record, parked_name, public_name
+from honeydue.clients.cloudflare import (
+    CREATED_BY,
+    Record,
+    is_parked,
+    node_of_record,
+    parked_name,
+    public_name,
+)
 from ops.pulumi.stack import Stack
 from ops.vendors.state import pending_types
 
@@ -21,10 +28,25 @@ def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
     gets its public name back. All records change in one transaction. Raises OpsError.
     """
     cloudflare = stack.settings.cloudflare()
-    comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
     name_of = parked_name if parked else public_name
-    records = [one for one in cloudflare.records() if one.comment in comments]
+    records = _records_of(stack, nodes)
     cloudflare.rename((one, name_of(one)) for one in records if one.name != name_of(one))
+
+
+def take_out(stack: Stack, dead: Collection[str], *, others: Collection[str]) -> None:
+    """Stop traffic to the `dead` nodes, without leaving DNS empty. Raises OpsError.
+
+    Any of the `others` that is out of DNS may also be dead, so they are put back only if none of
+    them receives traffic.
+    """
+    if all(map(is_parked, _records_of(stack, others))):
+        set_parked(stack, others, parked=False)
+    set_parked(stack, dead, parked=True)
+
+
+def _records_of(stack: Stack, nodes: Collection[str]) -> list[Record]:
+    comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
+    return [one for one in stack.settings.cloudflare().records() if one.comment in comments]
 
 
 def note_parked(stack: Stack, nodes: Collection[str]) -> None:

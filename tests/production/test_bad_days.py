@@ -13,6 +13,7 @@ from typing import Final
 
 import pytest
 
+from honeydue.clients.waiting import wait_until
 from rehearsal import images, serve
 from rehearsal.home import Home
 from tests.production.operator import NODES, OPS, STACK_FILE, Operator
@@ -212,6 +213,19 @@ def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_liste
         assert terminal.process.wait() == 0
     assert in_dns(operator) == {*NODES}
     operator.up()
+
+
+@pytest.mark.long
+def test_a_dead_node_is_taken_out_of_dns_while_hetzner_is_down(day: Day) -> None:
+    operator = day.operator
+    day.rehearsal("lose", "server", NODES[2])
+    assert not wait_until(lambda: operator.ready_nodes()[2:], 180)
+    day.rehearsal("refuse", "hcloud", "unavailable", "--times=999")
+    code, _ = day.paste(REBUILD)
+    day.rehearsal("refuse", "hcloud", "unavailable", "--times=0")
+    assert (code, in_dns(operator)) == (4, {*NODES[:2]})
+    day.recover()
+    assert in_dns(operator) == {*NODES}
 
 
 @pytest.mark.long
