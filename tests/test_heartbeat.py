@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from itertools import groupby
+from itertools import count, groupby
 from pathlib import Path
 from typing import Any
 
@@ -172,12 +172,12 @@ def test_a_missed_backup_is_a_warning() -> None:
 @pytest.mark.parametrize(
     ("rounds", "expected"),
     [
-        pytest.param("a a a a", "down", id="a restart reports no false recovery"),
+        pytest.param("a a", "", id="a restart reports no recovery while it rechecks"),
         pytest.param("- a a - - - a", "up", id="short problems"),
         pytest.param("- a a - a a - a - -", "up down up", id="an intermittent outage"),
-        pytest.param("a ab ab ab ab", "down", id="one incident"),
-        pytest.param("a a a ab ab ab ab", "down up down", id="a second problem"),
-        pytest.param("ab ab ab a a a a a ab ab ab", "down up down", id="a returning problem"),
+        pytest.param("a ab ab ab ab", "up down", id="one incident"),
+        pytest.param("a a a ab ab ab ab", "up down up down", id="a second problem"),
+        pytest.param("ab ab ab a a a a a ab ab ab", "up down up down", id="a returning problem"),
     ],
 )
 def test_the_operator_is_notified_once_for_each_lasting_problem(rounds: str, expected: str) -> None:
@@ -188,6 +188,29 @@ def test_the_operator_is_notified_once_for_each_lasting_problem(rounds: str, exp
         for is_success, _ in alert.pings([Problem(one, "", "", "") for one in subjects.strip("-")])
     ]
     assert [state for state, _ in groupby(states)] == expected.split()
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("lost_ping", range(12))
+def test_a_standing_alert_never_hides_a_new_outage(restarts: bool, lost_ping: int) -> None:
+    delivered: list[tuple[bool, str]] = []
+    numbers = count()
+
+    def send(is_success: bool, text: str) -> str:
+        if next(numbers) == lost_ping:
+            return "HTTP 503"
+        delivered.append((is_success, text))
+        return ""
+
+    alert, problems = Alert(), []
+    for subject in ("worker", "node-1"):
+        alert = Alert() if restarts else alert
+        problems.append(Problem(subject, "down", "", ""))
+        for _ in range(5):
+            alert.report(problems, send)
+    *_, (is_up, pings) = ((up, [*same]) for up, same in groupby(delivered, lambda ping: ping[0]))
+    assert not is_up
+    assert "node-1" in pings[0][1]  # Healthchecks notifies only of a ping that changes the state.
 
 
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from http.client import HTTPException  # noqa: TID251 - the image has no httpx
 from itertools import chain
 from pathlib import Path
@@ -273,8 +274,19 @@ class Alert:
     recent: deque[set[str]] = field(default_factory=lambda: deque(maxlen=WINDOW))
     """For each recent monitoring round, the services, nodes or URLs that had a problem."""
     notified: set[str] = field(default_factory=set)
-    is_up: bool | None = None
-    """Whether the last ping to Healthchecks reported success. None until this process pings."""
+    is_up: bool = False
+    """True if the last ping reported success. A new pod must assume that the check is down."""
+
+    def report(self, problems: Sequence[Problem], send: Callable[[bool, str], str]) -> str:
+        """Send this round's pings with `send`. Return why a delivery failed, or ""."""
+        failure = ""
+        for is_success, text in self.pings(problems):
+            if error := send(is_success, text):
+                failure = error
+                if is_success:  # The check may still be down, so announce its problems again.
+                    self.is_up = False
+                    self.notified.clear()
+        return failure
 
     def pings(self, problems: Sequence[Problem]) -> list[tuple[bool, str]]:
         """Record the current problems, and return the pings to send to Healthchecks.
@@ -300,10 +312,10 @@ class Alert:
         new problem appears, a success ping is therefore sent first.
         """
         pings = [(False, "\n\n".join(map(_describe, problems)))]
-        if self.is_up is not False or confirmed - self.notified:
+        if self.is_up or confirmed - self.notified:
             self.notified |= self.recent[-1]
-            if self.is_up is False:
-                pings.insert(0, (True, "This is not a recovery. A new problem follows."))
+            if not self.is_up:
+                pings.insert(0, (True, "This is not a recovery. An updated alert follows."))
         self.is_up = False
         return pings
 
@@ -331,16 +343,18 @@ def main() -> None:
     monitor = Monitor(config, Api(Path(sys.argv[1])))
     alerts = {"urgent": Alert(), "warning": Alert()}
     heading = f"{config.cluster}, stack {config.stack}"
+
+    def send(severity: str, is_success: bool, text: str) -> str:
+        return ping(os.environ[f"{severity.upper()}_URL"], is_success, f"{heading}\n\n{text}")
+
     while True:
         began, now = time.monotonic(), datetime.now(UTC)
         problems = monitor.problems(now)
         undelivered = {}
         for severity, alert in alerts.items():
             own = [problem for problem in problems if problem.urgent == (severity == "urgent")]
-            for is_success, text in alert.pings(own):
-                url = os.environ[f"{severity.upper()}_URL"]
-                if failure := ping(url, is_success, f"{heading}\n\n{text}"):
-                    undelivered[severity] = failure
+            if failure := alert.report(own, partial(send, severity)):
+                undelivered[severity] = failure
         entry = {"time": now.isoformat(), "problems": problems, "undelivered": undelivered}
         print(json.dumps(entry), flush=True)
         time.sleep(max(0, began + INTERVAL_SECONDS - time.monotonic()))
