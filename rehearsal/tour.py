@@ -292,7 +292,7 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
             fix = "correct the error, then rerun `make rehearse` to resume"
             if "currently locked" in essence:
                 fix = (
-                    "wait for the Pulumi run that has locked the stack; if it was killed:"
+                    "wait for the other Pulumi run to finish, then rerun. If it was killed:"
                     " make reset && make rehearse"
                 )
             raise RehearsalError(

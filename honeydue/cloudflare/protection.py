@@ -45,8 +45,8 @@ class Protection(pulumi.ComponentResource):
     def _require_access_login(self, name: str, host: str) -> None:
         """Restrict the host to `adminEmails`, who log in with a one-time code sent by email.
 
-        The operator's IP ranges bypass the login, so that health checks reach the application
-        itself.
+        Addresses in honeydue:operator.apiCidrs bypass the login, so that a deploy's smoke test and
+        `ops status` can reach the application.
         """
         args = self._args
         operator: list[Rule] = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]

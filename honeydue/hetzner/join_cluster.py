@@ -224,8 +224,11 @@ def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
                 hetzner.power(server, "poweroff")
             except OpsError as error:
                 rebuild = commands.ops("rebuild")
-                fix = f"if Hetzner cannot power off {name}, delete it at {CONSOLE}; then: {rebuild}"
-                raise NodeError(error.what, fix) from None
+                fix = (
+                    f"retry: {rebuild}\n       If it fails again, first delete {name} at {CONSOLE}"
+                )
+                what = f"{name} must be powered off to keep it out of the new cluster: {error.what}"
+                raise NodeError(what, fix) from None
             report(f"{name} is powered off.")
 
 

@@ -70,7 +70,7 @@ class Plan:
 
     @cached_property
     def changes(self) -> dict[str, tuple[Any, Any]]:
-        """The path of each changing setting → its old and new value. Holds secrets."""
+        """The old and new value of each changing setting, by path. Secrets are in plaintext."""
         wanted = changes.applied(self.settings.config, {changes.IMAGES: None})
         found = {
             path: (changes.value(config, path), new)

@@ -20,9 +20,10 @@ from honeydue.release.plan import Plan
 
 
 class Resources:
-    """Tracks the Pulumi resources that the program declares, other than components.
+    """Collects every declared Pulumi resource, so that a deploy can check which were applied.
 
-    Create this object before the first resource is declared.
+    It also sets `ignore_changes` on drifted objects that this run must not update. Create it before
+    the first resource is declared.
     """
 
     def __init__(self, plan: Plan) -> None:

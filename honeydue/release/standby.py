@@ -23,7 +23,7 @@ class Standby:
 
 
 def read(settings: Settings) -> Standby:
-    """Report that no hostname or service is waiting to be migrated from an old cluster.
+    """Return an empty Standby: no hostname or service awaits migration from an old cluster.
 
     This is the fallback for when the optional migration package, honeydue/moving, has been deleted
     (docs/moving-in.md). Raises OpsError if the settings still describe a migration.

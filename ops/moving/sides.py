@@ -140,7 +140,7 @@ class ClusterSide:
                 f"a worker in the {self.name} cluster failed to "
                 f"{'start' if running else 'stop'}: {remaining[0]}"
             )
-            raise OpsError(what, "fix the worker, then rerun the command")
+            raise OpsError(what, "find the cause in that pod's log, then rerun the command")
 
 
 class OldSide(ClusterSide):

@@ -150,9 +150,9 @@ class ServiceValues:
         return dict(sorted((escaped | self.references).items()))
 
     def environment(self, shared: Mapping[str, str]) -> dict[str, str]:
-        """Return the variables that this service must set in its own `environment` setting.
+        """Return the old container's environment variables, for its service's `environment`.
 
-        Omit those that it receives anyway, as secrets or from the stack-wide variables in `shared`.
+        Omit duplicates of the service's secrets and of the stack-wide variables in `shared`.
         """
         in_files = {file.get("secret") for file in self.files.values()}
         has_a_folder = any("secrets" in file for file in self.files.values())

@@ -63,11 +63,11 @@ def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
 
 
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
-    """Update `rebuild.digests`, so that it lists only images that exist in the registry.
+    """Set `rebuild.digests` to the digests of the needed images that the registry has.
 
-    If Pulumi's state records no deployed release, unknown digests may be looked up by image tag.
-    This is a last resort, because anyone who can push to the registry can point a tag to a
-    different image.
+    Digests normally come from Pulumi's state or the stack file. If the state is lost, an image
+    without one is found by its commit tag, except with --build or --new-keys: anyone who can push
+    to the registry could have changed that tag.
     """
     options = rebuild.options
     uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)

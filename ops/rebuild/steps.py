@@ -109,7 +109,8 @@ def _dangers(plan: Rebuild, live: Live) -> list[Result]:
         return [Result("DANGER", OpsError(danger.text)) for danger in found]
     fix = f"to proceed anyway: {plan.command(allow_danger=True)}"
     if live.history.unfinished and not plan.uses_the_file:
-        fix = f"to apply the config file instead: {plan.command(from_file=True)}\n       {fix}"
+        file, command = plan.stack.settings.file.name, plan.command(from_file=True)
+        fix = f"to apply {file} instead of the deployed release: {command}\n       {fix}"
     fixes = [""] * (len(found) - 1) + [fix]
     return [
         Result("DANGER", OpsError(danger.text, fix), blocks=True)

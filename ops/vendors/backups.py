@@ -147,7 +147,7 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
 
 
 def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) -> Iterator[Finding]:
-    """Report backups that seem to be deleted, and rows that the last restore test found missing.
+    """Report signs of data loss: deleted backups, or tables that shrank between restore tests.
 
     `since` is the time at which backups were set up.
     """
