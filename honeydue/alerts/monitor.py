@@ -278,7 +278,10 @@ class Alert:
     """True if the last ping reported success. A new pod must assume that the check is down."""
 
     def report(self, problems: Sequence[Problem], send: Callable[[bool, str], str]) -> str:
-        """Send this round's pings with `send`. Return why a delivery failed, or ""."""
+        """Report the current problems to Healthchecks. Return why delivery failed, or "".
+
+        `send(is_success, text)` delivers one ping, and returns its error or "".
+        """
         failure = ""
         for is_success, text in self.pings(problems):
             if error := send(is_success, text):

@@ -52,7 +52,7 @@ def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
     mask = masking(cluster)
     stop = f"kubectl -n {NAMESPACE} delete job {name_of(job)}"
     hint = (
-        "If the image's ENTRYPOINT starts a server instead of the command, set "
+        "If the image's ENTRYPOINT starts a server instead of the preDeploy command, set "
         f"`preDeploy.entrypoint`. To stop the Job: {stop}"
     )
     for progress in job_runs.follow(cluster, job, title):
@@ -67,6 +67,9 @@ def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
             what = f"{title} {jobs.outcome(progress.pods, mask)}, and the rollout was stopped"
             raise OpsError("\n  | ".join([what, *log]), job_runs.RETRY_ADVICE)
         if progress.seconds > PRE_DEPLOY_SECONDS:
-            raise OpsError(f"{title} is still running. {hint}", "rerun the command to keep waiting")
+            raise OpsError(
+                f"{title} is still running. {hint}",
+                "to keep waiting for the same Job, deploy again",
+            )
         line = " | ".join([f"{title} is running", *log[-1:]])
         report(f"{line} ({hint})" if progress.seconds > HINT_SECONDS else line)

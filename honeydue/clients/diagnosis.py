@@ -181,7 +181,7 @@ def _create_rules() -> Sequence[Explanation]:
         ),
         Explanation(
             "violates PodSecurity",
-            "the service's patch violates the Pod Security Standards",
+            "the service's `patch` setting violates the Pod Security Standards",
             permanent=True,
         ),
     )

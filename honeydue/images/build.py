@@ -237,9 +237,9 @@ def explained(request: BuildRequest) -> Iterator[None]:
 
 @contextmanager
 def reporting_failed_step(image: Image) -> Iterator[None]:
-    """If the block fails in a Dockerfile step, raise a BuildError that names that step.
+    """If a build in this context fails at a Dockerfile instruction, name it in the BuildError.
 
-    This keeps the step's own output from being mistaken for a known Docker failure (CAUSES).
+    This keeps the instruction's output from being mistaken for an error of Docker itself.
     """
     try:
         yield

@@ -70,7 +70,10 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
 
 
 def _in_use(cluster: Cluster) -> str:
-    """Return the JSON of all objects that can reference an image, a ConfigMap or a Secret."""
+    """Return the JSON of all objects that can reference an image, a ConfigMap or a Secret.
+
+    Anything whose name appears in this text is in use, and must not be pruned.
+    """
     return "".join(
         cluster.request("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod)
     )

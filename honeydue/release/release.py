@@ -112,7 +112,7 @@ class Release(Stored):
         return (self.pods[name], self.images.get(name)) != (old.pods[name], old.images.get(name))
 
     def is_like(self, other: Release) -> bool:
-        """Return True if the releases are equivalent, ignoring how their settings are written."""
+        """Return True if both releases have the same images, pods, routes and setting values."""
         if (self.images, self.pods, self.routes) != (other.images, other.pods, other.routes):
             return False
         return not changes.difference(self.settings, other.settings)

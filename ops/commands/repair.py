@@ -55,9 +55,7 @@ def repair(
             return False
         stack.engine.up(message="repair")
     if fix := old_cluster.current.unfinished_move(stack):
-        raise OpsError(
-            "the stack is repaired, but `ops move` has yet to move the background workers", fix
-        )
+        raise OpsError("the stack is repaired, but an earlier `ops move` is unfinished", fix)
     return True
 
 
