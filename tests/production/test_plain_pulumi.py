@@ -117,7 +117,8 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
     file.write_text(text)
     assert templates(operator) == pods, result.text
     assert migrations(operator) == jobs
-    output_of(operator, *ROLLBACK, *re.findall(r"then: ops rollback (\d+)", result.text))
+    (revision,) = re.findall(r"update the file: ops rollback (\d+)", result.text)
+    output_of(operator, *ROLLBACK, revision)
     assert operator.changes() == {}
 
 
