@@ -172,7 +172,7 @@ def check_dangers(world: World, plan: Plan, *, reverts: bool) -> None:
         "host api": any(old[HOSTS] != new[HOSTS] for old in live),
         "backups": world.infrastructure[BACKUPS] and not new[BACKUPS],
         "was rolled back": new["release"] in world.rolled_back,
-        "manual change to api": reverts and plan.command != "repair",
+        "manual change to api will be reverted": reverts and plan.command != "repair",
     }
     text = str(dangers(plan))
     assert "hunter" not in text
