@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import count, groupby
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from werkzeug.wrappers import Response
@@ -211,6 +212,13 @@ def test_a_standing_alert_never_hides_a_new_outage(restarts: bool, lost_ping: in
     *_, (is_up, pings) = ((up, [*same]) for up, same in groupby(delivered, lambda ping: ping[0]))
     assert not is_up
     assert "node-1" in pings[0][1]  # Healthchecks notifies only of a ping that changes the state.
+
+
+def test_a_lost_ping_does_not_silence_the_heartbeat_during_a_deploy() -> None:
+    alert, send = Alert(), mock.Mock(side_effect=["", "HTTP 503", "", "", ""])
+    for subjects in ([], ["api"], ["web"], ["worker"], []):
+        alert.report([Problem(one, "unavailable", "", "") for one in subjects], send)
+    assert [call.args[0] for call in send.call_args_list] == [True] * 5
 
 
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:

@@ -275,7 +275,9 @@ class Alert:
     """For each recent monitoring round, the services, nodes or URLs that had a problem."""
     notified: set[str] = field(default_factory=set)
     is_up: bool = False
-    """True if the last ping reported success. A new pod must assume that the check is down."""
+    """True if the last ping reported success and was delivered."""
+    is_firing: bool = True
+    """True until the alert is resolved. A new pod assumes that the previous pod had raised one."""
 
     def report(self, problems: Sequence[Problem], send: Callable[[bool, str], str]) -> str:
         """Report the current problems to Healthchecks. Return why delivery failed, or "".
@@ -303,10 +305,13 @@ class Alert:
         if confirmed:
             return self._fail(problems, confirmed)
         if not any([*self.recent][-RECOVERY:]):
-            self.is_up = True
+            self.is_firing = False
+        if self.is_firing:
+            return []
+        self.is_up = True
         subjects = ", ".join(sorted(self.recent[-1]))
         text = f"Rechecking before raising an alert: {subjects}" if problems else "No problems."
-        return [(True, text)] if self.is_up else []
+        return [(True, text)]
 
     def _fail(self, problems: Sequence[Problem], confirmed: set[str]) -> list[tuple[bool, str]]:
         """Return the pings that report a failure to Healthchecks.
@@ -319,7 +324,7 @@ class Alert:
             self.notified |= self.recent[-1]
             if not self.is_up:
                 pings.insert(0, (True, "This is not a recovery. An updated alert follows."))
-        self.is_up = False
+        self.is_up, self.is_firing = False, True
         return pings
 
 
