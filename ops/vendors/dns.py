@@ -37,11 +37,15 @@ def take_out(stack: Stack, dead: Collection[str], *, others: Collection[str]) ->
     """Stop traffic to the `dead` nodes, without leaving DNS empty. Raises OpsError.
 
     Any of the `others` that is out of DNS may also be dead, so they are put back only if none of
-    them receives traffic.
+    them receives traffic. All records change in one transaction.
     """
-    if all(map(is_parked, _records_of(stack, others))):
-        set_parked(stack, others, parked=False)
-    set_parked(stack, dead, parked=True)
+    records = _records_of(stack, [*dead, *others])
+    remaining = [one for one in records if node_of_record(one) in others]
+    to_restore = remaining if all(map(is_parked, remaining)) else []
+    to_park = [one for one in records if node_of_record(one) in dead and not is_parked(one)]
+    renames = [(one, public_name(one)) for one in to_restore]
+    renames += [(one, parked_name(one)) for one in to_park]
+    stack.settings.cloudflare().rename(renames)
 
 
 def _records_of(stack: Stack, nodes: Collection[str]) -> list[Record]:
