@@ -77,9 +77,7 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
             return True
         if not _confirm(plan):
             return False
-        _take_dead_nodes_out(plan)
-        _require_exclusive_access(plan)
-        dns.note_parked(stack, plan.dead_nodes)
+        _divert_traffic_and_claim_stack(plan)
         _allow_this_machine(plan)
         # The lock is stored in the cluster, so it cannot outlast a full rebuild.
         with nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild"):
@@ -156,9 +154,7 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     )
     if not confirmed(question, yes=options.yes):
         return
-    _take_dead_nodes_out(plan)
-    _require_exclusive_access(plan)
-    dns.note_parked(plan.stack, plan.dead_nodes)
+    _divert_traffic_and_claim_stack(plan)
     if plan.knows_losses and not plan.is_full:
         _keep_the_cluster_usable(plan)
 
@@ -173,8 +169,11 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
                 remove_lost_node(plan.stack.connect(), name, report)
 
 
-def _take_dead_nodes_out(plan: Rebuild) -> None:
-    """Take failed nodes out of DNS, without locking the stack: a stale lock must not delay it."""
+def _divert_traffic_and_claim_stack(plan: Rebuild) -> None:
+    """Take failed nodes out of DNS, check that no other command is running, and update the state.
+
+    DNS comes first, so that a stale lock cannot prolong the outage.
+    """
     stack = plan.stack
     if plan.knows_losses and Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
@@ -182,6 +181,8 @@ def _take_dead_nodes_out(plan: Rebuild) -> None:
         dns.take_out(stack, dead, others={*plan.losses.servers} - {*dead})
         stack.changes.append("DNS")
         say(f"Cloudflare no longer sends users to {', '.join(dead)}.")
+    _require_exclusive_access(plan)
+    dns.note_parked(stack, dead)
 
 
 def _require_exclusive_access(plan: Rebuild) -> None:
@@ -211,9 +212,9 @@ def _allow_this_machine(plan: Rebuild) -> None:
     plan.new_address = ""
     preflight.check_cluster(plan)
     if plan.unready:
-        _take_dead_nodes_out(plan)
-    _require_exclusive_access(plan)
-    dns.note_parked(plan.stack, plan.dead_nodes)
+        _divert_traffic_and_claim_stack(plan)
+    else:
+        _require_exclusive_access(plan)
     for result in reversed(_dangers(plan, Live.of(plan.stack))):
         if result.blocks and result.problem:
             raise result.problem
