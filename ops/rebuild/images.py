@@ -51,13 +51,15 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
 
 def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
     """Return each third-party image that cannot be pulled, with the reason."""
-    needed = [versions.REDIS_IMAGE, *prebuilt_images(settings.services)]
+    needed = prebuilt_images(settings.services)
+    if any(service.calls for service in settings.services.values()):
+        needed.append(versions.REDIS_IMAGE)  # Also used by the init container that waits for calls.
     if settings.alerts:
         needed.append(versions.PYTHON_IMAGE)
     if settings.database and settings.database.backups:
         needed += versions.DATABASE_IMAGES.values()
     own = registry.read_only_credentials(settings)
-    with waiting_for("the image registries"), ThreadPoolExecutor(len(needed)) as pool:
+    with waiting_for("the image registries"), ThreadPoolExecutor(len(needed) or 1) as pool:
         failures = pool.map(lambda image: registry.pull_failure(image, own), needed)
         return {image: why for image, why in zip(needed, failures, strict=True) if why}
 
