@@ -25,10 +25,10 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` has installed them before the tests that need them.
 os.environ["PATH"] = binaries.path()
 
-_SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py": 3}
+_SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_lifecycle.py": 2, "test_destroy.py": 3}
 """The places of the files that must come first or last."""
 _OWN_PRODUCTION = (
-    *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py"),
+    *("test_moving_in.py", "test_redis.py", "test_services.py", "test_upgrade.py"),
     *("test_incidents.py", "test_verification.py"),
     *("test_nodes.py", "test_plain_pulumi.py", "test_your_application.py"),
 )

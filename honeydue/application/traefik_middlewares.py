@@ -21,7 +21,7 @@ from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Middleware, Route
 from honeydue.config.settings import Settings
-from honeydue.kubernetes import middleware_trial
+from honeydue.kubernetes import middleware_validation
 from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 
@@ -95,12 +95,12 @@ class Middlewares:
         if pulumi.runtime.is_dry_run():
             # Run this check before the provider's, whose error would not identify the setting.
             checked = self._args.api.apply(
-                lambda api: middleware_trial.check_schema(api, setting, name, spec)
+                lambda api: middleware_validation.check_schema(api, setting, name, spec)
             )
             after.append(checked.apply(lambda _: self._args.namespace.resource))
         self._objects[name] = apiextensions.CustomResource(
             name,
-            api_version=middleware_trial.VERSION,
+            api_version=middleware_validation.VERSION,
             kind="Middleware",
             metadata=metadata(name, self._args.namespace.namespace, service),
             spec=spec,
@@ -129,7 +129,7 @@ class Middlewares:
         ingresses = await asyncio.to_thread(cluster.all, Ingress)
         in_use = " ".join(annotation(ingress, ANNOTATION) for ingress in ingresses)
         if new := {name: path for name, path in settings.items() if name not in in_use}:
-            await asyncio.to_thread(middleware_trial.validate, cluster, new, _say)
+            await asyncio.to_thread(middleware_validation.validate, cluster, new, _say)
 
 
 def _say(line: str) -> None:

@@ -33,7 +33,7 @@ from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, mode, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, pruning, revert, rollback, smoke_test, succession
+from honeydue.release import begin, drift, old_workloads, pruning, revert, rollback, smoke_test
 from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.recorder import Recorder
@@ -256,14 +256,14 @@ class ReleaseRun:
             revert.require_unchanged(self._cluster, own)
             if not self._plan.deploys or not (service.singleton or service.schedule):
                 return
-            old = succession.predecessors(self._cluster, service, self._plan.settings.services)
+            old = old_workloads.predecessors(self._cluster, service, self._plan.settings.services)
             if old and self._recorder.is_targeted:
                 what = (
                     f"the service {old[0]} may have been renamed to {service.name}, and --target "
                     "cannot deploy a rename"
                 )
                 raise OpsError(what, _FULL_RUN)
-            succession.stop_predecessors(self._cluster, service, old, report)
+            old_workloads.stop_predecessors(self._cluster, service, old, report)
 
         return self._steps.add_blocking(work, after)
 
@@ -382,7 +382,7 @@ class ReleaseRun:
         history = self._recorder.history
         objects = [entry["outputs"] for entry in state.objects()]
         removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
-        succession.retire(self._cluster, removed, plan.deployed_services, report)
+        old_workloads.retire(self._cluster, removed, plan.deployed_services, report)
         if not plan.deploys:
             return
         try:

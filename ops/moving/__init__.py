@@ -3,7 +3,7 @@
 entry                             hooks for the other commands
 routes, workloads, application    read the old, manually built cluster
 images, take_over, set_up         write settings that reproduce its workloads
-subtraction, behaviour            report what was not imported, and which responses differ
+coverage, behaviour               report what was not imported, and which responses differ
 command, sides, redis, progress   move traffic, workers and Redis data
 json_cluster                      reads both clusters' objects as JSON
 checks                            checks for `ops status` while both clusters exist

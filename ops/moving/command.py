@@ -30,10 +30,10 @@ from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.moving import behaviour, progress, routes
 from ops.moving.behaviour import Reply
+from ops.moving.coverage import CoverageReport, as_text
 from ops.moving.progress import MOVE
 from ops.moving.redis import RedisCopy
 from ops.moving.sides import ClusterSide, NewSide, OldSide
-from ops.moving.subtraction import Subtraction, as_text
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
 from ops.terminal import confirmed, paint, phase, url_table
@@ -204,7 +204,7 @@ class Mover:
         old, settings = self._old.application, self._settings
         if not old or not self._old.identity:
             return
-        if left_out := as_text(Subtraction(old, settings).lines()):
+        if left_out := as_text(CoverageReport(old, settings).lines()):
             print(f"{left_out}\n")
         hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
         if not self._renames and not {*hosts} - {*settings.hosts}:

@@ -16,10 +16,10 @@ from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import routes
 from ops.moving.application import OldApplication
+from ops.moving.coverage import CoverageReport, as_text
 from ops.moving.images import ImageSources
 from ops.moving.pods import old_cluster
 from ops.moving.progress import MOVE
-from ops.moving.subtraction import Subtraction, as_text
 from ops.moving.take_over import TakeOver
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack
@@ -130,7 +130,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
         ),
     ]
     running = "\n    ".join(["What will run:", *aligned(lines)])
-    return "\n\n".join(filter(None, (running, as_text(Subtraction(old, settings).lines()))))
+    return "\n\n".join(filter(None, (running, as_text(CoverageReport(old, settings).lines()))))
 
 
 def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Derives the services, variables and secrets that reproduce the old cluster's workloads.
 
-Only supported features are imported. subtraction.py reports the rest.
+Only supported features are imported. coverage.py reports the rest.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
 from rehearsal.tools.binaries import PULUMI_VERSION
 from tests.production.operator import OPS, Operator
-from tests.production.test_table import templates
+from tests.production.test_services import templates
 from tests.production.test_upgrade import take_version_2
 from tests.production.user import User
 

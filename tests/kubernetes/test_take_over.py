@@ -19,9 +19,9 @@ from honeydue.config.settings import Settings
 from honeydue.config.variables import fingerprint
 from ops.moving import images
 from ops.moving.application import OldApplication
+from ops.moving.coverage import CoverageReport
 from ops.moving.json_cluster import Cluster
 from ops.moving.pods import RunningContainer
-from ops.moving.subtraction import Subtraction
 from ops.moving.take_over import TakeOver
 from rehearsal import old as rehearsals
 from rehearsal.traffic.definitions import definitions
@@ -109,7 +109,7 @@ def test_secrets_with_the_same_name_are_both_imported_and_encrypted(result: Resu
     assert identity.environment == {"DATABASE_URL": "$(IDENTITY_DATABASE_URL)"}
     assert "canary-identity" in result.imported.secrets["IDENTITY_DATABASE_URL"]
     assert "canary-database" in result.imported.secrets["DATABASE_URL"]
-    lines = Subtraction(result.old, result.settings).lines()
+    lines = CoverageReport(result.old, result.settings).lines()
     assert "canary" not in json.dumps(
         [result.imported.services, result.imported.environment, lines]
     )
@@ -118,7 +118,7 @@ def test_secrets_with_the_same_name_are_both_imported_and_encrypted(result: Resu
 def test_everything_without_a_counterpart_is_reported(result: Result) -> None:
     lines = {
         f"{title}: {rest}"
-        for title, rest in Subtraction(result.old, result.settings).lines()
+        for title, rest in CoverageReport(result.old, result.settings).lines()
         if "namespace" not in rest and "HelmChart" not in title
     }
     assert lines == {
@@ -164,7 +164,7 @@ def test_settings_that_the_operator_removes_are_reported(result: Result) -> None
         name: text for name, text in result.imported.secrets.items() if name != "SIGNING_KEY"
     }
     own = {"services": services, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
-    lines = Subtraction(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
+    lines = CoverageReport(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
     assert {*lines} >= {
         ("Deployment celery", "was skipped"),
         ("Deployment shop", "the variable SIGNING_KEY"),

@@ -1,7 +1,7 @@
 """A simulated production that the tests in this directory share.
 
 The tests run in sequence. Each must leave every node Ready and the preview empty.
-test_life.py and test_destroy.py run last.
+test_lifecycle.py and test_destroy.py run last.
 """
 
 from __future__ import annotations

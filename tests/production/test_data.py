@@ -1,4 +1,4 @@
-"""Database backups in a full rehearsal. test_life.py covers restoring one."""
+"""Database backups in a full rehearsal. test_lifecycle.py covers restoring one."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ import yaml
 
 from rehearsal.tools.binaries import traefik_drops_queries
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
-from tests.production.test_table import (
+from tests.production.test_services import (
     DEPLOY,
     ROLLBACK,
     SERVICES,

@@ -17,7 +17,7 @@ from rehearsal.database import Postgres
 from rehearsal.home import Home
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP, set_commit, small_production
-from tests.production.test_table import (
+from tests.production.test_services import (
     DEPLOY,
     ROLLBACK,
     change,

@@ -20,7 +20,7 @@ from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
 from tests.production.operator import OPS, ROOT, Operator
 from tests.production.test_everyday import USERS, set_secret
-from tests.production.test_table import DEPLOY, SERVICES, change, output_of, templates
+from tests.production.test_services import DEPLOY, SERVICES, change, output_of, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.images, pytest.mark.long]

@@ -17,7 +17,7 @@ import pytest
 
 from tests.production.operator import OPS, STACK_FILE, Operator, audit_commands
 from tests.production.test_outages import PARTIES, unreachable
-from tests.production.test_table import (
+from tests.production.test_services import (
     DEPLOY,
     ROLLBACK,
     change,

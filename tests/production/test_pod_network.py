@@ -23,7 +23,7 @@ from rehearsal.registry.service import why_not
 from tests.production.alerts import alerts_since, wait_for_ping
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP
-from tests.production.test_table import ROLLBACK, SERVICES, change, objects, output_of
+from tests.production.test_services import ROLLBACK, SERVICES, change, objects, output_of
 from tests.production.test_verification import expect_a_rejected_canary
 from tests.production.user import User
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.production.operator import OPS, Operator
-from tests.production.test_table import change
+from tests.production.test_services import change
 from tests.production.user import User
 
 pytestmark = pytest.mark.cluster

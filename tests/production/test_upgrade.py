@@ -11,7 +11,14 @@ import pytest
 
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
 from tests.production.test_outages import unreachable
-from tests.production.test_table import DEPLOY, ROLLBACK, change, migrations, output_of, templates
+from tests.production.test_services import (
+    DEPLOY,
+    ROLLBACK,
+    change,
+    migrations,
+    output_of,
+    templates,
+)
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]

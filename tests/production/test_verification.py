@@ -14,7 +14,7 @@ import pytest
 
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP, fails, set_commit, small_production
-from tests.production.test_table import ROLLBACK, change, objects, output_of, templates
+from tests.production.test_services import ROLLBACK, change, objects, output_of, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]

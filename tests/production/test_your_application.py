@@ -16,7 +16,7 @@ from rehearsal import images, serve
 from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN
 from tests.production.operator import OPS, ROOT, Operator
-from tests.production.test_table import objects, output_of, templates
+from tests.production.test_services import objects, output_of, templates
 from tests.production.user import User
 from tests.settings.sample import SSH_KEY
 

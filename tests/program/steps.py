@@ -40,10 +40,10 @@ class Steps:
             "release.canary.is_possible": lambda *_: True,
             "release.canary.run": lambda *_: self.note("canary"),
             "release.verification.Verification.finish": lambda *_: self.note("observation") or "",
-            "release.succession.stop_predecessors": lambda _, service, *__: self.note(
+            "release.old_workloads.stop_predecessors": lambda _, service, *__: self.note(
                 f"room for {service.name}"
             ),
-            "release.succession.retire": lambda *_: self.note("retirement"),
+            "release.old_workloads.retire": lambda *_: self.note("retirement"),
             "release.pruning.prune_cluster": lambda *_: self.note("pruning"),
         }
         for name, replacement in replacements.items():
@@ -56,7 +56,7 @@ class Steps:
             "release.evidence.save",
             "release.verification.Verification.start",
             "release.smoke_test.failing_urls",
-            "release.succession.predecessors",
+            "release.old_workloads.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
         monkeypatch.setattr("honeydue.clients.state.objects", list)

@@ -16,7 +16,7 @@ from tests.golden import agrees
 
 from .boots import AGENT, SECRETS, boot
 
-GOLDEN = Path(__file__).parent / "golden" / "user-data-founder.yaml"
+GOLDEN = Path(__file__).parent / "golden" / "user-data-bootstrap.yaml"
 STEPS = ("metadata", "install", "network", "join")
 
 

@@ -23,7 +23,7 @@ from honeydue.config import service_parsing
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
-from honeydue.release import succession
+from honeydue.release import old_workloads
 from tests.kubernetes.test_policies import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
@@ -44,12 +44,12 @@ def cluster(kubeconfig: str) -> Iterator[Cluster]:
     cluster.request("POST", path(Namespace), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
     yield cluster
     for kind in (Deployment, CronJob, Job, Pod):
-        cluster.request("DELETE", f"{path(kind)}?labelSelector=succession&gracePeriodSeconds=0")
+        cluster.request("DELETE", f"{path(kind)}?labelSelector=old_workloads&gracePeriodSeconds=0")
 
 
 def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
     """Create a singleton, or with a schedule a CronJob."""
-    about = {"labels": {**labels(name), "succession": "test"}}
+    about = {"labels": {**labels(name), "old_workloads": "test"}}
     pod["containers"] = [{"name": name, "image": IMAGE, "securityContext": SECURITY}]
     pod["restartPolicy"] = "Never" if schedule else "Always"
     spec: dict[str, Any] = {"template": {"metadata": about, "spec": pod}}
@@ -66,12 +66,12 @@ def stop_predecessors(cluster: Cluster, name: str, *kept: str, **fields: Any) ->
     services, _ = service_parsing.read(
         {service: {"image": IMAGE, **fields} for service in (name, *kept)}, "", ""
     )
-    old = succession.predecessors(cluster, services[name], services)
-    succession.stop_predecessors(cluster, services[name], old, no_report)
+    old = old_workloads.predecessors(cluster, services[name], services)
+    old_workloads.stop_predecessors(cluster, services[name], old, no_report)
 
 
 def names(cluster: Cluster, kind: type[Pod | Job]) -> set[str]:
-    items: list[Any] = cluster.all(kind, labels={"succession": None})
+    items: list[Any] = cluster.all(kind, labels={"old_workloads": None})
     return {label(item) for item in items}
 
 
@@ -82,7 +82,7 @@ def test_a_renamed_singleton_stops_before_the_new_one_starts(cluster: Cluster) -
     stop_predecessors(cluster, "clock", singleton=True)
     assert names(cluster, Pod) == {"mailer", "clock"}, "one that runs replaces no other"
     stop_predecessors(cluster, "sender", "clock", singleton=True)
-    running = cluster.all(Pod, labels={"succession": None}, fields={"status.phase": "Running"})
+    running = cluster.all(Pod, labels={"old_workloads": None}, fields={"status.phase": "Running"})
     assert [*map(label, running)] == ["clock"]
 
 
@@ -170,7 +170,7 @@ def test_a_policy_and_a_callee_are_kept_until_the_last_old_pod_exits(
     )
     lines: list[str] = []
     with ThreadPoolExecutor() as pool:
-        retired = pool.submit(succession.retire, cluster, removed, {}, lines.append)
+        retired = pool.submit(old_workloads.retire, cluster, removed, {}, lines.append)
         until(lambda: bool(lines))
         replicas = filled(cluster.get(Deployment, "callee").spec).replicas
         jobs.clear()

@@ -65,7 +65,7 @@ def as_text(lines: list[Line]) -> str:
     return "\n    ".join(["Not imported from the old cluster:", *body]) if body else ""
 
 
-class Subtraction:
+class CoverageReport:
     """Finds the parts of the old cluster's application that the stack's settings do not cover."""
 
     def __init__(self, old: OldApplication, settings: Settings) -> None:
