@@ -33,7 +33,7 @@ class Alerts(Section):
     """Ping URL of a second Healthchecks check, for problems that are not outages."""
 
     @model_validator(mode="after")
-    def _two_checks(self) -> Self:
+    def _require_distinct_urls(self) -> Self:
         if self.urgent_url == self.warning_url:
             refuse(
                 (

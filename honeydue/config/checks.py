@@ -61,7 +61,7 @@ def _database_errors(settings: Settings) -> Iterator[Error]:
     users += ["database.backups"] if settings.database.backups else []
     written = settings.database.model_dump(by_alias=True, exclude_unset=True)
     for part in PARTS:
-        place = preset.database_place(part, settings.services)
+        place = preset.database_setting(part, settings.services)
         if part in written and place[0] != "database":
             cause = f"is redundant: the preset reads it from honeydue:{'.'.join(place)}"
             yield ("database", part), cause, REMOVE
@@ -70,7 +70,7 @@ def _database_errors(settings: Settings) -> Iterator[Error]:
 
 
 def _duplicate_variables(settings: Settings) -> Iterator[Error]:
-    sources = {preset.database_place(part, settings.services)[1] for part in PARTS}
+    sources = {preset.database_setting(part, settings.services)[1] for part in PARTS}
     others = {*settings.secrets, *settings.environment} - sources
     for pod in settings.services.values():
         for name in pod.database.keys() & others:

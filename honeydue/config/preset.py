@@ -172,7 +172,7 @@ def has_pages(service: Service) -> bool:
     return service.stage == "admin"
 
 
-def database_place(part: str, declared: Services) -> tuple[str, str]:
+def database_setting(part: str, declared: Services) -> tuple[str, str]:
     """Return the path of the setting that holds this database connection parameter."""
     return DATABASE[part] if is_honeydue(declared) else ("database", part)
 

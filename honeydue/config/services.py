@@ -138,7 +138,7 @@ class PreDeploy(Section):
 
     @model_validator(mode="before")
     @classmethod
-    def _command_alone(cls, given: object) -> object:
+    def _expand_shorthand(cls, given: object) -> object:
         return given if isinstance(given, dict) else {"command": given}
 
 

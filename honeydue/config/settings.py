@@ -128,7 +128,7 @@ class Settings(Section):
 
     @field_validator("kubeconfigs")
     @classmethod
-    def _with_the_operator(cls, people: dict[str, int]) -> dict[str, int]:
+    def _include_operator(cls, people: dict[str, int]) -> dict[str, int]:
         return {"operator": 1} | people
 
     # Per-service values

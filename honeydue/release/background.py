@@ -55,7 +55,7 @@ class Background:
 
         return self.add(step(), after[-1])
 
-    def so_far(self) -> list[asyncio.Future[None]]:
+    def scheduled(self) -> list[asyncio.Future[None]]:
         return list(self._steps)
 
     async def _guarded(self, step: Awaitable[None]) -> None:

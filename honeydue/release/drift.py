@@ -61,7 +61,7 @@ for the workers that the command has started or stopped.
 """
 
 
-def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
+def unmodified(manifest: Manifest, _live: Manifest) -> Manifest:
     return manifest
 
 

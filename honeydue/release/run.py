@@ -158,7 +158,7 @@ class ReleaseRun:
         the backup is done, for use in `depends_on`.
         """
         resources = self._resources.of("command", "kubernetes")
-        earlier_steps = self._steps.so_far()
+        earlier_steps = self._steps.scheduled()
 
         async def step() -> None:
             await asyncio.gather(*earlier_steps, value_of(last.urn))
@@ -319,7 +319,7 @@ class ReleaseRun:
 
         Call this after all resources are declared.
         """
-        earlier_steps = self._steps.so_far()
+        earlier_steps = self._steps.scheduled()
 
         async def step() -> None:
             await asyncio.gather(*earlier_steps)

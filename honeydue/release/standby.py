@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.drift import Expected, as_declared
+from honeydue.release.drift import Expected, unmodified
 
 
 @dataclass(frozen=True)
@@ -19,7 +19,7 @@ class Standby:
     """
     stopped: Sequence[str] = ()
     """The services that must not run pods or scheduled jobs in this cluster yet."""
-    expected: Expected = as_declared
+    expected: Expected = unmodified
 
 
 def read(settings: Settings) -> Standby:

@@ -37,7 +37,7 @@ class Live:
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
         cluster = stack.connect()
-        expected: drift.Expected = drift.as_declared
+        expected: drift.Expected = drift.unmodified
         with suppress(OpsError):  # A rollback must work with a broken settings file.
             expected = old_cluster.current.expected(stack, cluster)
         try:

@@ -159,7 +159,7 @@ class Maintenance:
     # Outdated nodes
 
     @waiting_for("the nodes")
-    def behind(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
+    def pending_updates(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
         """Map each outdated node's name to the action it needs and a description of the update.
 
         An example value is `("reboot", "kernel 6.8.0-50")`.

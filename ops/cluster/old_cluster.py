@@ -12,7 +12,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.config.services import Services
 from honeydue.errors import OpsError
-from honeydue.release.drift import Expected, as_declared
+from honeydue.release.drift import Expected, unmodified
 from ops.pulumi.stack import Stack
 
 # ruff: noqa: ARG002 - a subclass needs the arguments
@@ -46,7 +46,7 @@ class OldCluster:
         `ops move` starts and stops background workers outside Pulumi. The adjustment keeps those
         changes from being reported as drift.
         """
-        return as_declared
+        return unmodified
 
     def check(
         self, stack: Stack, cluster: Cluster | None, services: Services

@@ -58,16 +58,16 @@ def init(
     print("Each answer is saved immediately, so you can stop and rerun this command.")
     if stack.name == stacks.PRODUCTION and not kubeconfig:
         questions.ask_about_the_product(stack)
-    fill(stack, questions.about_the_vendors(stack))
+    fill(stack, questions.vendor_questions(stack))
     if kubeconfig and not stack.outputs():
         answers.keep_encryption(stack, stack.settings.zone_id)
         old_cluster.current.take_over(stack, kubeconfig)
-    fill(stack, questions.about_the_rest(stack))
+    fill(stack, questions.remaining_questions(stack))
     safeguards.decide(stack, BACKUPS)
-    fill(stack, questions.about_the_database(stack))
-    fill(stack, questions.about_placeholders(stack))
+    fill(stack, questions.database_questions(stack))
+    fill(stack, questions.placeholder_questions(stack))
     safeguards.decide(stack, ALERTS)
-    fill(stack, safeguards.about_alerts(stack))
+    fill(stack, safeguards.alert_questions(stack))
     stack.settings.checked()
 
     print("\nThe settings are complete. `pulumi up` will make these changes:\n", flush=True)

@@ -65,19 +65,19 @@ def list_(stack: StackOption) -> None:
     """List the nodes with their health, versions and pending updates."""
     maintenance = Maintenance(stack)
     nodes = maintenance.cluster.nodes()
-    behind = maintenance.behind(nodes)
+    updates = maintenance.pending_updates(nodes)
     rows = [
         (
             name,
             paint(node.problem, "red") if node.problem else paint("healthy", "green"),
             node.k3s,
             node.kernel.removesuffix("-generic"),
-            paint(behind[name][1], "yellow") if name in behind else "-",
+            paint(updates[name][1], "yellow") if name in updates else "-",
         )
         for name, node in nodes.items()
     ]
     print(table(("Node", "State", "K3s", "Kernel", "Pending update"), rows))
-    if behind:
+    if updates:
         print(f"To apply the updates: {commands.ops('nodes upgrade')}")
 
 
@@ -108,7 +108,7 @@ def upgrade(
         maintenance.k3s = k3s.newest(channel, maintenance.k3s)
         oldest = min(running, key=numbers)
         print(f"Running K3s {oldest}. Latest release of {channel}: {maintenance.k3s.version}")
-        return {name: work for name, (work, _) in maintenance.behind(nodes).items()}
+        return {name: work for name, (work, _) in maintenance.pending_updates(nodes).items()}
 
     return run(stack, "upgrade", choose, yes=yes, break_lock=break_lock)
 

@@ -100,7 +100,7 @@ def of_the_old_cluster(
         }
         wanted += [host + path for path in sorted(paths)]
     with ThreadPoolExecutor(4) as pool:
-        replies = dict(zip(wanted, pool.map(as_a_user, wanted), strict=True))
+        replies = dict(zip(wanted, pool.map(public_reply, wanted), strict=True))
     is_served = {*settings.hosts, *(rule.host for rule in rules)}
     return {
         url: reply
@@ -140,7 +140,7 @@ def _difference(url: str, old: Reply, new: Reply) -> Difference | None:
     return Difference(url, f"lacks {missing}", f"is missing {missing}") if missing else None
 
 
-def as_a_user(url: str) -> Reply:
+def public_reply(url: str) -> Reply:
     return _reply(_get(url))
 
 

@@ -87,8 +87,8 @@ def move(
         return Outcome.UNCHANGED
     break_locks(stack, force=break_lock)
     with acquire_lock_if_possible(stack, "move"):
-        mover.wait_for_a_quiet_minute()
-        mover.send_users()
+        mover.avoid_top_of_hour()
+        mover.switch_traffic()
         mover.hand_over()
         mover.update_state()
     return mover.report()
@@ -237,7 +237,7 @@ class Mover:
         ):
             print(f"The new cluster does not serve {', '.join(unserved)}.")
 
-    def wait_for_a_quiet_minute(self) -> None:
+    def avoid_top_of_hour(self) -> None:
         """Delay the switch between clusters if it would be in progress at the top of the hour.
 
         The switch briefly stops the background workers, so they could miss the tasks that they run
@@ -264,7 +264,7 @@ class Mover:
 
     # The steps
 
-    def send_users(self) -> None:
+    def switch_traffic(self) -> None:
         if self._is_repeated and not self._renames:
             return
         if self._redis and not self._is_repeated:
@@ -348,7 +348,10 @@ class Mover:
         if self.target is self._new and not self._is_repeated:
             with phase("checking every host again"):
                 differences = behaviour.compare(
-                    self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
+                    self._replies,
+                    behaviour.public_reply,
+                    self._accepted,
+                    seconds=urls.TIMEOUT_SECONDS,
                 )
         services = self._stack.services_of(self._stack.releases())
         results = smoke_test.check_urls(services, timeout=urls.TIMEOUT_SECONDS)

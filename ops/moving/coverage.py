@@ -25,7 +25,7 @@ from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.json_cluster import Object, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
-from ops.moving.take_over import rights_of, texts_of, users_of
+from ops.moving.take_over import rbac_rules, texts_of, users_of
 from ops.moving.values import KNOWN_AS_PLAIN, holds_a_secret
 from ops.moving.workloads import Workload, expand
 from ops.terminal import aligned
@@ -362,7 +362,7 @@ class CoverageReport:
         )
         missing = {
             resource
-            for rule in rights_of(self._old, workload)
+            for rule in rbac_rules(self._old, workload)
             for resource in rule.get("resources") or rule.get("nonResourceURLs") or ()
             if any((resource, verb) not in granted for verb in rule["verbs"])
         }

@@ -172,7 +172,7 @@ class TakeOver:
             "middlewares": self._middlewares_of(service),
             "calls": self._calls(service, workload),
             "readsPods": any(
-                "pods" in rule.get("resources", ()) for rule in rights_of(self._old, workload)
+                "pods" in rule.get("resources", ()) for rule in rbac_rules(self._old, workload)
             ),
             "secrets": ALL if values.has_all else sorted(values.names),
             "files": values.files,
@@ -471,7 +471,7 @@ def users_of(old: OldApplication, middleware: Object) -> str:
     return "\n".join(line for line in lines if line and not line.startswith("#"))
 
 
-def rights_of(old: OldApplication, workload: Workload) -> list[Object]:
+def rbac_rules(old: OldApplication, workload: Workload) -> list[Object]:
     """Return the RBAC rules of all roles bound to the workload's ServiceAccount."""
     account = (workload.spec.get("serviceAccountName", "default"), old.namespace)
     rules: list[Object] = []

@@ -135,7 +135,7 @@ class StackSettings(SettingsFile):
 
     def database_path(self, part: str) -> str:
         """Return the path of the setting for one database connection field, such as `host`."""
-        return f"honeydue:{'.'.join(preset.database_place(part, self.services))}"
+        return f"honeydue:{'.'.join(preset.database_setting(part, self.services))}"
 
     @property
     def backups(self) -> DatabaseBackups | None:

@@ -110,50 +110,50 @@ def _ask_for_the_registry(stack: Stack) -> None:
         stack.settings.set("honeydue:registry.namespace", namespace)
 
 
-def about_the_database(stack: Stack) -> Iterator[Question]:
+def database_questions(stack: Stack) -> Iterator[Question]:
     declared = stack.settings.services
     has_backups = is_configured(stack.settings.written(), BACKUPS)
     if not is_honeydue(declared) and (
         has_backups or any(service.database for service in declared.values())
     ):
-        yield _about_a_field("database.host", "The PostgreSQL host, such as pg1.provider.net")
+        yield _field_question("database.host", "The PostgreSQL host, such as pg1.provider.net")
         port = partial(ask, "The PostgreSQL port", validators.number(1, 65535), "5432")
         yield Question("honeydue:database.port", lambda: int(port()))
-        yield _about_a_field("database.name", f"The database name for the stack {stack.name}")
-        yield _about_a_field("database.user", "The application's database user")
-        yield _about_a_field("database.password", "The database user's password")
+        yield _field_question("database.name", f"The database name for the stack {stack.name}")
+        yield _field_question("database.user", "The application's database user")
+        yield _field_question("database.password", "The database user's password")
     if has_backups:
         for part, question in BUCKET.items():
-            yield _about_a_field(f"database.backups.{part}", question)
+            yield _field_question(f"database.backups.{part}", question)
         random = partial(secrets.token_urlsafe, 48)
         yield Question(BACKUP_PASSWORD, random, secret=True)
 
 
-def _about_a_field(setting: str, question: str) -> Question:
+def _field_question(setting: str, question: str) -> Question:
     field = messages.fields(settings.Settings)[tuple(setting.split("."))]
     is_secret = messages.is_secret(field)
     answer = partial(ask, question, answers.rule(field.rebuild_annotation()), hidden=is_secret)
     return Question(f"honeydue:{setting}", answer, is_secret)
 
 
-def about_placeholders(stack: Stack) -> Iterator[Question]:
+def placeholder_questions(stack: Stack) -> Iterator[Question]:
     for path, text in staging.variables_in(stack.settings.written()):
         if text == MISSING:
             yield Question(path, partial(ask, path, filled_in))
 
 
-def about_the_vendors(stack: Stack) -> Iterator[Question]:
+def vendor_questions(stack: Stack) -> Iterator[Question]:
     yield Question("honeydue:hcloudToken", answers.hetzner_token, secret=True)
     yield Question("honeydue:cloudflareToken", answers.cloudflare_token, secret=True)
     yield Question("honeydue:dns.zoneId", lambda: answers.zone_id(stack))
 
 
-def about_the_rest(stack: Stack) -> Iterator[Question]:
+def remaining_questions(stack: Stack) -> Iterator[Question]:
     if not stack.outputs():
         yield Question(K3S, lambda: str(k3s.newest_tested()))
     yield Question("honeydue:operator.apiCidrs[0]", answers.own_address)
     yield Question("honeydue:operator.sshPublicKey", lambda: answers.ssh_key(stack))
-    yield from _about_the_code(stack)
+    yield from _commit_questions(stack)
     for variable in _needed(ENVIRONMENT, stack):
         yield Question(f"honeydue:environment.{variable.name}", partial(answers.plain, variable))
     if services.built(stack.settings.services):
@@ -165,7 +165,7 @@ def about_the_rest(stack: Stack) -> Iterator[Question]:
         yield Question(path, partial(answers.secret, variable), secret=True)
 
 
-def _about_the_code(stack: Stack) -> Iterator[Question]:
+def _commit_questions(stack: Stack) -> Iterator[Question]:
     def head(service: services.Service | None = None) -> str:
         return Checkout(stack.folder, stack.settings.written(), service).short("HEAD")
 

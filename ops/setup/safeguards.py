@@ -37,7 +37,7 @@ def decide(stack: Stack, path: str) -> None:
         stack.settings.set(path, {} if answer == "yes" else False)
 
 
-def about_alerts(stack: Stack) -> Iterator[Question]:
+def alert_questions(stack: Stack) -> Iterator[Question]:
     for severity, purpose in (
         _CHECKS.items() if is_configured(stack.settings.written(), ALERTS) else ()
     ):

@@ -53,7 +53,7 @@ class Production:
         subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
 
     def drifts(self) -> list[drift.Drift]:
-        return drift.compare(self.cluster, self.entries, drift.as_declared)
+        return drift.compare(self.cluster, self.entries, drift.unmodified)
 
     def restore(self) -> None:
         revert.restore(self.cluster, self.drifts())

@@ -103,7 +103,7 @@ def test_a_new_stack_gets_the_newest_tested_k3s_even_if_stable_is_newer(
     monkeypatch.setenv(passphrase.VALUE, "test")
     stack = Stack("prod", clone)
     stack.backend.create_stack()
-    question = next(questions.about_the_rest(stack))
+    question = next(questions.remaining_questions(stack))
     assert question.path == "honeydue:k3s"
     assert str(question.answer()).startswith("v1.36.6+k3s1@")
 

@@ -143,7 +143,7 @@ def test_the_wait_for_the_full_hour_covers_the_time_that_users_need_to_follow(
         now = mock.Mock(return_value=mock.Mock(minute=minute))
         monkeypatch.setattr(command, "datetime", mock.Mock(now=now))
         mover = mock.Mock(_propagation_seconds=mock.Mock(return_value=seconds))
-        command.Mover.wait_for_a_quiet_minute(mover)
+        command.Mover.avoid_top_of_hour(mover)
     assert waited == [360, 60, 600]
 
 

@@ -75,7 +75,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         fixture = Lab(hetzner, tmp_path)
         without_users: set[str] = set()
 
-        def send_users(_: Maintenance, name: str, *, serves: bool) -> None:
+        def switch_traffic(_: Maintenance, name: str, *, serves: bool) -> None:
             if serves and not fixture.fake_cluster.nodes()[name].cordoned:
                 fixture.events.append(f"{name} takes pods")
             if serves or name not in without_users:
@@ -90,7 +90,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
         monkeypatch.setattr(nodes, "note_applied", lambda _, change: fixture.applied.update(change))
         fixture.fake_cluster.own_the_clock(monkeypatch)
-        monkeypatch.setattr(Maintenance, "_route_traffic", send_users)
+        monkeypatch.setattr(Maintenance, "_route_traffic", switch_traffic)
         yield fixture
 
 
@@ -203,12 +203,12 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
         lab.fake_cluster.listed[name]["status"]["nodeInfo"]["kernelVersion"] = "6.8.0-88-generic"
     lab.fake_cluster.listed["honeydue-1"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.33.1+k3s1"
     at = Maintenance(lab.stack)
-    assert at.behind(lab.fake_cluster.nodes()) == {
+    assert at.pending_updates(lab.fake_cluster.nodes()) == {
         "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
         "honeydue-2": ("reboot", "kernel 6.8.0-90"),
     }
     monkeypatch.setattr(node_steps, "NODE_IMAGE", "ubuntu-26.04")
-    assert at.behind(lab.fake_cluster.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
+    assert at.pending_updates(lab.fake_cluster.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
 
 
 def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
