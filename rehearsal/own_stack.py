@@ -236,7 +236,7 @@ class Copy:
                     self.untried[f"Middleware of {name}"] = "it calls an external server"
             for section in _sections(service):
                 if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
-                    section["image"] = f"pretended@{section['image'].partition('@')[2]}"
+                    section["image"] = f"simulated@{section['image'].partition('@')[2]}"
         foreign = [name for name, service in _services(self._config).items() if "image" in service]
         if foreign and not with_images:
             self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"

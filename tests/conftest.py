@@ -26,7 +26,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ["PATH"] = binaries.path()
 
 _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_lifecycle.py": 2, "test_destroy.py": 3}
-"""The places of the files that must come first or last."""
+"""The sort order of the test files that must run first or last."""
 _OWN_PRODUCTION = (
     *("test_moving_in.py", "test_redis.py", "test_services.py", "test_upgrade.py"),
     *("test_incidents.py", "test_verification.py"),

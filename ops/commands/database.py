@@ -93,7 +93,7 @@ def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
 @app.add
 def backup(stack: StackOption) -> None:
     """Back up the database now."""
-    print(run(stack, "backup", PURPOSE="by hand"))
+    print(run(stack, "backup", PURPOSE="manual"))
 
 
 @app.add

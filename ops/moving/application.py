@@ -171,7 +171,7 @@ class OldApplication:
         for workload in wanted:
             name = "migrate" if workload.kind == "Job" else workload.name
             name = re.sub("^[^a-z]+", "", name.removeprefix(f"{application}-")).replace(".", "-")
-            name = name[:34].strip("-") or "row"
+            name = name[:34].strip("-") or "service"
             stage = self.stage_of(workload) if workload.kind == "Deployment" else ""
             names = (stage, name, f"{name}-{len(importable)}")
             importable[next(n for n in names if n and n not in (*importable, *RESERVED))] = workload

@@ -49,7 +49,7 @@ class ResticSnapshot:
     at: datetime
     note: str
     purpose: str
-    """Why the backup was taken: "nightly", "by hand", or "before 237c6b8"."""
+    """Why the backup was taken: "nightly", "manual", or "before 237c6b8"."""
 
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:

@@ -1,4 +1,4 @@
-# A production that was set up by hand and has lived for forty days: without TLS, and untidy.
+# A manually built production after forty days of use: it has no TLS, and has leftover objects.
 apiVersion: v1
 kind: Namespace
 metadata: { name: honeydue }

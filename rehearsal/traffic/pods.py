@@ -74,7 +74,7 @@ class _Connection(BaseHTTPRequestHandler):
     def respond(self) -> None:
         """Respond to an HTTP request for a simulated pod with the pod's name and image as JSON."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
+        description = {"simulated": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"
         self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.fake_status)
         self.send_header("Content-Type", "application/json")

@@ -261,7 +261,7 @@ def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
 
 def test_every_backup_of_a_day_is_kept_with_its_purpose(pods: Pods, server: Postgres) -> None:
     server.query("CREATE TABLE notes AS SELECT 1 AS n")
-    purposes = ["nightly", "before deploy aaaaaaa", "by hand", "before deploy bbbbbbb"]
+    purposes = ["nightly", "before deploy aaaaaaa", "manual", "before deploy bbbbbbb"]
     pods.job("dump")
     for purpose in purposes:
         assert pods.step("store", PURPOSE=purpose).returncode == 0

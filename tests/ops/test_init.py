@@ -39,7 +39,7 @@ TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
 PROGRAM = """
 from honeydue.release.begin import load_settings
 
-load_settings()  # raises for what is missing, wrong, or in clear and should not be
+load_settings()  # Raises for a missing or invalid setting, or a plaintext secret.
 """
 Answer = Callable[..., None]
 

@@ -33,7 +33,7 @@ def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) 
     server.admin("SELECT pg_reload_conf()")
     assert result.code == 0, result.text
     assert "database: store" in result.out
-    assert re.search(r"ago .* before \w{7}\n.* by hand", operator.must(*DATABASE))
+    assert re.search(r"ago .* before \w{7}\n.* manual", operator.must(*DATABASE))
 
 
 def test_one_backup_runs_at_a_time(operator: Operator) -> None:

@@ -17,7 +17,7 @@ def test_every_public_url_routes_to_the_pods_of_its_service(user: User) -> None:
     for host, service in HOSTS.items():
         user.soon(lambda host=host: user.statuses(6, host) == {200})  # type: ignore[misc]  # bound
         response = user.request(host).json()
-        assert response["pretended"]
+        assert response["simulated"]
         assert response["pod"].startswith(f"{service}-")
         assert response["image"].startswith("sha256:")
     assert user.request("www.honeydue.test").status_code == 530

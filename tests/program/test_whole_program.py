@@ -75,7 +75,7 @@ def rerun(
 def test_a_newer_version_replaces_nothing_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     """The promise of CHANGELOG.md. Pulumi replaces a resource whose URN changes, and may replace a
     server, a key or an address whose input changes. So give the resource an alias, or add the
-    input to `ignore_changes` with the reason. Only then record it anew with `GOLDEN=write`."""
+    input to `ignore_changes` with the reason. Only then regenerate it with `GOLDEN=write`."""
     declared = {r.urn: r for r in (*run(monkeypatch, EVERYTHING), *run(monkeypatch))}
     lines = []
     for urn, resource in sorted(declared.items()):
