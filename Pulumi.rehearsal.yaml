@@ -79,7 +79,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
-  honeydue:release: "6d4c6a8"
+  honeydue:release: "6276c3e"
   honeydue:app:
     path: .rehearsal/app
 

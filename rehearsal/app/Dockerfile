@@ -1,11 +1,11 @@
-# The rehearsal names other base images, because it cannot reach a public registry.
+# The rehearsal overrides the base images, because it cannot reach a public registry.
 ARG GO_IMAGE=golang:1.25-alpine
 ARG RUNTIME_IMAGE=alpine:3.22
 
 FROM --platform=$BUILDPLATFORM ${GO_IMAGE} AS build
 WORKDIR /src
 ARG TARGETARCH
-# No commit and no path is compiled in, so a service without a change keeps its digest.
+# The binaries contain no commit hash or build path, so an unchanged service keeps its digest.
 ENV GOARCH=$TARGETARCH CGO_ENABLED=0 GOCACHE=/cache GOFLAGS="-trimpath -buildvcs=false"
 COPY go.mod go.sum ./
 RUN go mod download
@@ -14,7 +14,7 @@ RUN --mount=type=cache,target=/cache go build -ldflags=-s -o /out/ ./api ./worke
 ARG NEXT_PUBLIC_API_URL
 RUN --mount=type=cache,target=/cache go build -ldflags="-s -X main.api=$NEXT_PUBLIC_API_URL" -o /out/ ./admin
 
-# Users are numbers, because kubelet cannot tell that a named user is not root.
+# Use numeric UIDs, because the kubelet cannot verify that a named user is not root.
 FROM ${RUNTIME_IMAGE} AS api
 COPY --from=build /out/api /api
 USER 1000:1000

@@ -1,4 +1,4 @@
-# What the old cluster has besides the application: Traefik, a volume, and a controller's own kind.
+# The old cluster's other objects: Traefik, a volume and a custom resource.
 apiVersion: v1
 kind: ServiceAccount
 metadata: { name: traefik, namespace: kube-system }
@@ -9,7 +9,7 @@ metadata: { name: traefik }
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin }
 subjects: [{ kind: ServiceAccount, name: traefik, namespace: kube-system }]
 ---
-# So that a test can tell which cluster has answered.
+# Lets a test identify which cluster served a request.
 apiVersion: traefik.io/v1alpha1
 kind: Middleware
 metadata: { name: old, namespace: kube-system }

@@ -1,5 +1,5 @@
 # From the types of Cloudflare's Python client 5.9. A certificate is read without its request and validity.
-# For each operation that we use: the fields that are sent, and the status with the fields that come back.
+# For each operation that we use: the request fields, the response status and the response fields.
 # `name?` may be missing. `name=shape` is an object, or a list of objects, with the fields of that shape.
 operations:
   GET /zones:

@@ -1,6 +1,6 @@
-# From Hetzner's OpenAPI document of May 2026, without `datacenter`, which went in July.
+# From Hetzner's OpenAPI document of May 2026, without `datacenter`, which was removed in July.
 # `assignee_type` is optional since August: hcloud-go 2.49 does not send it.
-# For each operation that we use: the fields that are sent, and the status with the fields that come back.
+# For each operation that we use: the request fields, the response status and the response fields.
 # `name?` may be missing. `name=shape` is an object, or a list of objects, with the fields of that shape.
 operations:
   POST /servers:

@@ -1,4 +1,4 @@
-// The admin panel names its API.
+// The admin panel serves one page that shows the API's URL.
 package main
 
 import (
@@ -8,7 +8,7 @@ import (
 	"honeydue.example/app/internal/web"
 )
 
-// NEXT_PUBLIC_API_URL of the build. As with Next.js, the variables of the pod do not change it.
+// Set from NEXT_PUBLIC_API_URL at build time. As in Next.js, the pod's environment has no effect.
 var api string
 
 func main() {

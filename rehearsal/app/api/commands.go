@@ -10,7 +10,7 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// run does what a preDeploy, a scheduled job or `ops run` asks for. It tries only once.
+// run executes a command for a preDeploy, a scheduled job or `ops run`. It does not retry.
 func run(words []string, tasks *asynq.Client) error {
 	switch words[0] {
 	case "migrate", "cleanup":

@@ -1,4 +1,4 @@
-// The API takes reminders, and gives them to the worker.
+// The API accepts reminders and queues them for the worker.
 package main
 
 import (
@@ -34,7 +34,7 @@ func main() {
 	http.HandleFunc("GET /api/health/", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "ok")
 	})
-	// POST /api/reminders?in=90s answers with the id of the task.
+	// POST /api/reminders?in=90s responds with the task's ID.
 	http.HandleFunc("POST /api/reminders", func(w http.ResponseWriter, r *http.Request) {
 		delay, _ := time.ParseDuration(r.FormValue("in"))
 		task, err := tasks.Enqueue(asynq.NewTask("reminder", nil), asynq.ProcessIn(delay))

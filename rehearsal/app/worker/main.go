@@ -1,4 +1,4 @@
-// The worker sends each reminder: it writes a line into its log.
+// The worker simulates sending each reminder by logging it.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package queue says where Asynq keeps the tasks.
+// Package queue configures Asynq's Redis connection.
 package queue
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// Redis reads REDIS_URL. REDIS_PASSWORD and REDIS_DB replace their parts of it.
+// Redis parses REDIS_URL. REDIS_PASSWORD and REDIS_DB override its password and database.
 func Redis() asynq.RedisClientOpt {
 	parsed, err := asynq.ParseRedisURI(cmp.Or(os.Getenv("REDIS_URL"), "redis://redis:6379"))
 	if err != nil {

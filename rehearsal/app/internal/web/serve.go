@@ -15,7 +15,7 @@ import (
 // An upload from a phone takes up to ten minutes.
 const requestTime = 630 * time.Second
 
-// Serve answers at HOST and PORT. After SIGTERM it finishes its requests, and returns.
+// Serve listens on HOST and PORT. After SIGTERM, it finishes in-flight requests and returns.
 func Serve() {
 	server := &http.Server{
 		Addr:         net.JoinHostPort(os.Getenv("HOST"), os.Getenv("PORT")),
