@@ -22,7 +22,7 @@ __all__ = ["forge", "forge_home"]
 # A shell without job control starts background jobs with SIGINT ignored. Child processes inherit
 # that, so tests of Ctrl-C would hang.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-# `make test` has installed them before the tests that need them.
+# `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
 
 _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_lifecycle.py": 2, "test_destroy.py": 3}
@@ -35,13 +35,13 @@ _OWN_PRODUCTION = (
 
 
 def pytest_sessionstart() -> None:
-    """Tests run programs in this process, as `ops` does. By now pytest has set its own hook."""
+    """Install our hook after pytest's, because tests run Pulumi programs in this process."""
     hide_abandoned_program()
 
 
 @pytest.fixture(autouse=True, scope="session")
 def _allow_overrides() -> Iterator[None]:
-    """In this process, stacks of any name use fakes."""
+    """Allow stacks of any name to use fakes in this process."""
     with mock.patch("honeydue.config.overrides.OVERRIDES", {}):
         yield
 

@@ -1,6 +1,6 @@
-"""What the parts may use of installed packages, and of the shell's variables.
+"""Check which dependencies and environment variables each package may use.
 
-pyproject.toml says what they may import of each other, and `make lint` checks that.
+pyproject.toml defines the allowed imports between packages, and `make lint` enforces them.
 """
 
 from __future__ import annotations
@@ -15,12 +15,11 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-# What requirements.txt and, for ops, also ops/requirements.txt install. The last two come with
-# the others.
+# The packages that requirements.txt installs. OPS adds those of ops/requirements.txt.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
 PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests", "lightkube", "httpx2"}
 PROGRAM |= {"certifi", "dns"}
-PROGRAM |= {"semver", "google"}  # of Pulumi's SDK
+PROGRAM |= {"semver", "google"}  # dependencies of the Pulumi SDK
 OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
 
 
@@ -32,7 +31,7 @@ def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:
 
 
 def imports(part: str) -> set[tuple[str, str]]:
-    """File, and the package that it imports."""
+    """Return a (file, imported package) pair for each import in `part`."""
     packages = set()
     for file, node in nodes(part):
         if isinstance(node, ast.Import):
@@ -49,7 +48,7 @@ def imports(part: str) -> set[tuple[str, str]]:
         ("ops", OPS),
     ],
 )
-def test_a_part_uses_only_what_is_installed_for_it(part: str, may: set[str]) -> None:
+def test_a_package_imports_only_its_own_dependencies(part: str, may: set[str]) -> None:
     packages = {name for _, name in imports("honeydue") if name.startswith("pulumi_")}
     allowed = may | sys.stdlib_module_names | (packages if "pulumi" in may else set())
     assert [use for use in imports(part) if use[1] not in allowed] == []
@@ -66,8 +65,8 @@ def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> N
 
 
 @pytest.mark.parametrize("name", ["ops", "rehearsal"])
-def test_what_is_installed_is_what_is_required(name: str) -> None:
-    """`make update` writes the lock files. pip itself wants a checksum of each package there."""
+def test_lock_files_include_every_requirement(name: str) -> None:
+    """`make update` generates the lock files. pip enforces a checksum for each locked package."""
 
     def required(file: Path) -> set[str]:
         lines = file.read_text().splitlines()
@@ -80,7 +79,7 @@ def test_what_is_installed_is_what_is_required(name: str) -> None:
 
 
 def test_no_private_key_is_committed_outside_of_the_tests() -> None:
-    """As PEM, or in base64 as a kubeconfig has it. A made-up key is too short to count."""
+    """Search for PEM keys and base64-encoded kubeconfig keys. Dummy keys are too short to match."""
     key = re.compile(rb"PRIVATE KEY-----\s+[A-Za-z0-9+/]{64}|key-data: *LS0t")
     names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=ROOT, text=True)
     files = [ROOT / name for name in names.splitlines()]

@@ -30,7 +30,7 @@ EVERY: Final = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.
 
 
 def code(page: Path) -> Iterator[str]:
-    """Every line of a code block, and every `span` in the text; without comments."""
+    """Yield every code block line, without its comment, and every inline code span."""
     fenced = False
     for line in page.read_text().splitlines():
         if line.startswith("```"):
@@ -58,7 +58,7 @@ def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.Mo
         if words and hasattr(command, "commands"):
             assert words[0] in command.commands, words
             command = command.commands[words.pop(0)]
-        if words:  # a command alone may only be mentioned
+        if words:  # The docs may mention a command without its required arguments.
             command.make_context("ops", words)  # raises on unknown arguments
 
 
@@ -143,7 +143,7 @@ def test_every_setting_exists(page: Path) -> None:
             model = next((part for part in get_args(kind) if hasattr(part, "model_fields")), kind)
 
 
-def test_the_page_for_a_theft_lists_every_secret_of_the_settings() -> None:
+def test_the_stolen_laptop_runbook_lists_every_secret_setting() -> None:
     secrets = {
         ".".join(map(str, place)).replace("Auth.", "Auth[0].")
         for place, field in fields(Settings).items()

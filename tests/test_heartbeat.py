@@ -1,4 +1,4 @@
-"""The heartbeat's rounds, with a simulated clock and a cluster that is plain data."""
+"""Test the heartbeat's checks with a simulated clock and an in-memory cluster."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""What differs on the operator's Mac, as far as Linux can check it. `make lint` also asks mypy for
-Python's functions that a Mac lacks."""
+"""Test macOS compatibility, as far as is possible on Linux.
+
+`make lint` also uses mypy to find Python functions that are unavailable on macOS.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +68,7 @@ def test_documented_commands_can_be_pasted_into_zsh(page: str) -> None:
 
 
 def test_commands_in_messages_can_be_pasted() -> None:
-    """A comma after it would belong to its last word, and zsh refuses words in parentheses."""
+    """A trailing comma would become part of the last argument, and zsh rejects parentheses."""
     command = r"(?m)(?:^ *|: )((?:ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
     violations = [
         f"{source.name}: {match[1]}"
@@ -135,8 +137,10 @@ os._exit(0)  # a server that stops may say so
 
 
 def test_grpc_does_not_interfere_with_subprocesses() -> None:
-    """A Mac starts them by fork(), and gRPC's own work then closes their pipes or writes into
-    them. Linux has vfork(), unless Python is told otherwise."""
+    """On macOS, subprocesses start with fork(), and gRPC can then close or write to their pipes.
+
+    On Linux, Python uses vfork() by default.
+    """
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC")}
     done = subprocess.run(
         [sys.executable, "-c", DEPLOY],

@@ -37,7 +37,7 @@ def run(command: list[str] | str, folder: Path, **variables: str) -> str:
 def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
     cache.make(WORKFLOWS)
     (tmp_path / ".git").mkdir()
-    for place in (".github", ".gitea"):  # it looks for workflows, and for a repository, in GitHub's
+    for place in (".github", ".gitea"):  # actionlint looks for workflows in .github.
         (tmp_path / place).symlink_to(ROOT / ".gitea")
     done = subprocess.run(
         [WORKFLOWS.bin / "actionlint", "-no-color"],
@@ -65,7 +65,7 @@ def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: P
 def test_production_secrets_reach_only_this_repositorys_runner() -> None:
     for file in (ROOT / ".gitea/workflows").iterdir():
         workflow = yaml.safe_load(file.read_text())
-        started = workflow[True]  # "on", as YAML reads it
+        started = workflow[True]  # YAML parses "on" as True.
         for job in workflow["jobs"].values():
             has_secrets = "secrets." in json.dumps(job)
             assert has_secrets == (job["runs-on"] == "honeydue-production"), file.name

@@ -22,8 +22,10 @@ from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 @dataclass(frozen=True)
 class Fault:
-    """`path` is a shell pattern that the path below the API's root must match (`/servers/*`). After
-    `times` matches the fault is used up."""
+    """A fault to inject into the first `times` matching requests.
+
+    `path` is a shell pattern, relative to the API root (`/servers/*`).
+    """
 
     kind: str
     method: str = "*"

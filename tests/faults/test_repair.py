@@ -29,7 +29,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture
 def deployed(lab: Lab) -> Lab:
-    if not lab.stack.backend.export()["resources"]:  # this test runs alone
+    if not lab.stack.backend.export()["resources"]:  # No earlier test has deployed the stack.
         assert lab.up()[0] == 0
     return lab
 

@@ -238,7 +238,7 @@ def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(
         "/etc/ssl/certs/ca-certificates.crt": certificate,
     }
     scrape = "/etc/vmagent/scrape.yaml"
-    files[scrape] = files[scrape].replace(b"60s", b"1s")  # Else the test waits for a minute.
+    files[scrape] = files[scrape].replace(b"60s", b"1s")  # Avoid a one-minute wait.
 
     with (
         serving(first, 8000) as of_first,
@@ -250,7 +250,7 @@ def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(
 
         def arrived() -> bool:
             assert vmagent.poll() is None
-            # Snappy leaves a text as it is where it first occurs.
+            # Snappy stores the first occurrence of a string uncompressed.
             has_metric = any("CANARY" in body for _, _, body in written)
             return has_metric and min(len(of_first), len(of_second)) > 1
 

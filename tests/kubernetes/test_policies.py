@@ -155,7 +155,7 @@ def test_admission_refuses_every_workload_kind_with_a_foreign_image(api: Api, on
 
 
 def test_admission_allows_our_images_k3s_images_and_dry_runs(api: Api) -> None:
-    """A preview may show what the next policy allows."""
+    """Dry runs are exempt, because a preview may use images that only the next policy allows."""
     create(api, manifest_of("Deployment", "registry.new/admin/honeydue-api:1"), "?dryRun=All")
     create(api, cron_job(API))
     for item in (
@@ -196,7 +196,7 @@ def test_admission_stays_within_the_cel_cost_budget(api: Api) -> None:
 
 
 def test_deleting_the_admission_binding_takes_effect_within_seconds(api: Api) -> None:
-    """The command in docs/book/08-registry-and-images.md."""
+    """Test the equivalent of the command in docs/book/08-registry-and-images.md."""
     try:
         api.delete(f"{ADMISSION}ybindings?labelSelector=app.kubernetes.io/name=admission")
         until(lambda: not refuses(api))

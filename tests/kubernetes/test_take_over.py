@@ -52,7 +52,7 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     kinds = [*definitions(), *(o for o in system if o["kind"] == "CustomResourceDefinition")]
     assert kubectl("create", "namespace", "shapes")
     assert kubectl("apply", "--server-side", "--force-conflicts", "-f-", typed=yaml.dump_all(kinds))
-    # Other tests of this cluster have put our admission policy into force. An old cluster has none.
+    # Other tests enable our admission policy in this cluster. An old cluster has no such policy.
     assert kubectl("delete", "validatingadmissionpolicybindings", "--all")
     apply = ("apply", f"--filename={SHAPES}")
     assert not wait_until(lambda: [] if kubectl(*apply) else ["the new kinds are not served"], 120)

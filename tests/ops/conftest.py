@@ -18,7 +18,7 @@ from tests.ops.production import Production, environment
 
 @pytest.fixture(scope="session")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the real `pulumi`."""
+    """Provide a directory that contains the real `pulumi` binary."""
     home = Home(tmp_path_factory.mktemp("home"))
     pulumi.install(home)
     return home.programs

@@ -19,7 +19,7 @@ def test_usage_errors_and_refusals_have_their_exit_codes(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert cli.main(["deploy", "--no-such-option"]) == 2
-    assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # it would take another stack
+    assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # --stack is misplaced.
     assert cli.main(["rollback", "9999999", "--yes"]) == 1
     assert "no deploy has succeeded" in capsys.readouterr().err
 
@@ -47,7 +47,7 @@ def test_the_version_is_the_newest_in_the_changelog(capsys: pytest.CaptureFixtur
 
 
 def ops(*words: str, folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
-    """The command that `make setup` has installed."""
+    """Run the `ops` executable that `make setup` installed."""
     command = [str(Path(sys.executable).with_name("ops")), *words]
     options: Any = {"capture_output": True, "text": True, "cwd": folder}
     return subprocess.run(command, env=os.environ | variables, check=False, **options)
@@ -65,7 +65,7 @@ def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> N
 
 
 def test_the_help_loads_neither_pulumi_nor_a_vendor(tmp_path: Path) -> None:
-    """So it takes a fraction of a second."""
+    """Avoiding these imports keeps `ops --help` under a second."""
     done = ops("--help", folder=tmp_path, PYTHONPROFILEIMPORTTIME="1")
     assert re.findall(r"(?m)^  ([a-z][a-z-]+)  ", done.stdout) == [*cli.COMMANDS]
     assert not re.search(r"\| +(pulumi|pydantic|httpx|cloudflare)\b", done.stderr)

@@ -316,7 +316,7 @@ def test_a_key_that_cannot_be_built_is_an_error_unless_forced(pods: Pods, server
 def test_equal_values_under_a_unique_index_fail_the_restore_and_the_test(
     pods: Pods, server: Postgres
 ) -> None:
-    """As after a change of the system's collation."""
+    """A change of the system's collation can leave such duplicates."""
     server.query("CREATE TABLE people (mail text); CREATE UNIQUE INDEX once ON people (mail)")
     server.query(
         "UPDATE pg_index SET indisunique = false WHERE indexrelid = 'once'::regclass",
@@ -453,7 +453,7 @@ def test_an_evicted_or_lost_pod_does_not_block_later_backups(pods: Pods, end: in
         subprocess.Popen([*as_a_pod, script], env={"PATH": path(), **pods.environment}) as pod,
         (pods.folder / "database").open("wb", buffering=0) as dump,
     ):
-        dump.write(bytes(1 << 20))  # restic reads, so it has its lock
+        dump.write(bytes(1 << 20))  # Once restic reads the dump, it holds its lock.
         os.kill(int(subprocess.check_output(["pgrep", "-P", str(pod.pid)])), end)
         with pytest.raises(BrokenPipeError):
             dump.writelines(bytes(1 << 20) for _ in range(2000))

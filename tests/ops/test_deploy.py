@@ -1,6 +1,6 @@
-"""`ops deploy` and `ops rollback`, with a real settings file and a production without Pulumi.
+"""Test `ops deploy` and `ops rollback` with a real settings file and a fake Pulumi engine.
 
-tests/production has them on a cluster.
+tests/production tests these commands on a cluster.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Backend:
 
 
 class PlainSettings(StackSettings):
-    """Nothing is encrypted."""
+    """Stack settings that store secrets in plaintext."""
 
     def decrypted(self) -> dict[str, Any]:
         return self.written()
@@ -122,7 +122,7 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
 
 
 def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
-    """Return the error of a command that has changed nothing, in spite of --yes."""
+    """Return the error of a command that must refuse to make changes, even with --yes."""
     before = (stack.releases(), stack.settings.file.read_text())
     with pytest.raises(OpsError) as refused:
         command(stack, *words, yes=True, **options)

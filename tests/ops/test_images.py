@@ -60,7 +60,7 @@ def stack() -> Any:
 
 
 def prune(commits: list[str], running: str) -> None:
-    """Prune after these releases, the newest first."""
+    """Prune images, given a release history of `commits` (newest first)."""
     history = after(*({"release": commit} for commit in reversed(commits))).history
     prune_images(cluster(running), settings_of(FIRST), history)
 
@@ -102,7 +102,7 @@ def test_prune_keeps_running_recorded_and_manually_tagged_images(folder: Path) -
 
 
 def test_prune_deletes_nothing_with_a_short_history(folder: Path) -> None:
-    """As after a rebuild without the old state."""
+    """The history is short after a rebuild without the old state."""
     push(folder, *(f"{number:07}" for number in range(50)))
     prune(["0000049", "0000048"], "0000049")
     assert len(list((folder / "honeydue-api").iterdir())) == 50

@@ -79,7 +79,7 @@ def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A fresh clone, on a laptop with an ssh key and the application's checkout."""
+    """Provide a fresh clone on a machine with an SSH key and the application's checkout."""
     own = {"HOME": str(tmp_path), passphrase.FILE: str(tmp_path / "own/passphrase")}
     own["HONEYDUE_K3S"] = "http://127.0.0.1:1"  # unreachable
     for name, value in (environment(tmp_path, programs) | own).items():

@@ -30,7 +30,7 @@ from tests.settings import sample
 OLD, NEW = "192.0.2.1", "192.0.2.9"
 ZONE = "0123456789abcdef0123456789abcdef"
 TASK = "asynq:{default}:t:3"
-# A task is protobuf, with any bytes.
+# Tasks are protobuf messages, so they can contain any byte.
 WRITE = """
 local all = ''
 for byte = 0, 255 do all = all .. string.char(byte) end
@@ -70,7 +70,7 @@ def test_asynq_tasks_are_moved_exactly_once_despite_interruptions(pair: Pair) ->
     new.execute("LPUSH", "asynq:{default}:pending", "5")
     source, target = server(old), server(new)
     assert source.waiting_tasks() == 1
-    target.run("queue", "import", 0, source.run("queue", "export", 0))  # and then it is killed
+    target.run("queue", "import", 0, source.run("queue", "export", 0))  # an interrupted move
     RedisCopy(source, target).move_tasks()
     assert new.execute("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
     assert new.execute("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"

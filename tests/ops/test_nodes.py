@@ -37,11 +37,11 @@ LOG = """\
 2026-12-02 06:14:41 status installed linux-image-virtual:amd64 6.8.0-90.91
 2026-12-02 06:15:02 status not-installed linux-image-6.8.0-87-generic:amd64 <none>
 """
-"""As Ubuntu 24.04 writes it."""
+"""A dpkg log in the format of Ubuntu 24.04."""
 
 
 class Lab:
-    """Three healthy managers. `events`: what happened to them, in order."""
+    """A fake cluster of three healthy managers. `events` records node events in order."""
 
     def __init__(self, hetzner: Running, folder: Path) -> None:
         self.events: list[str] = []
@@ -128,8 +128,11 @@ def test_killed_restart_resumes_and_reboots_no_node_twice(
 def test_a_node_gets_traffic_only_once_traefik_is_ready_after_boot(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, command: Callable[..., bool], has_stale_pod: bool
 ) -> None:
-    """A node is Ready before its kubelet has corrected the status of a pod from the last boot, and
-    before the DaemonSet has made a pod that is missing."""
+    """A Ready node does not imply that Traefik is ready.
+
+    The kubelet may not have updated the pod's status since the last boot, or the DaemonSet may not
+    have created the pod yet.
+    """
     cluster, boot = lab.fake_cluster, lab.start
     cluster.others["daemonsets/traefik"] = {"kind": "DaemonSet"}
 

@@ -22,7 +22,7 @@ def memory(used: int, limit: int) -> dict[str, Any]:
 
 
 def summary(free: int, used: float) -> dict[str, Any]:
-    """As a kubelet v1.34 returns it. `free`: GB of the disk's 80; `used`: GB of the memory's 8."""
+    """Build a kubelet v1.34 stats summary with `free` GB of disk and `used` GB of memory."""
     disk = {"availableBytes": free * GB, "capacityBytes": 80 * GB}
     return {"node": {**memory(int(used * GB), 8 * GB), "fs": disk}}
 

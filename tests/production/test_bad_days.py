@@ -131,7 +131,7 @@ def edited_file(day: Day) -> None:
     if day.has_state:
         set_commit(day.operator, "api", "crashes")
         day.rehearsal("behave", "api", "ok")
-    else:  # The file is then the only source.
+    else:  # Without the state, the stack file is the only source of settings.
         day.operator.must(*SET, "honeydue:services.admin.environment.EDITED", "yes")
 
 

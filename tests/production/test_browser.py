@@ -57,7 +57,7 @@ def test_a_browser_submits_a_login_form_at_the_printed_url(tmp_path: Path) -> No
         image = {"image": publish(node_images(Home(operator.home)) / "python:1.tar")}
         trial = yaml.safe_load((ROOT / "examples/Pulumi.trial.yaml").read_text())["config"]
         services["hello"] = trial["honeydue:services"]["hello"] | image
-        services["hello"]["hosts"].append("admin/log")  # It must not get /login.
+        services["hello"]["hosts"].append("admin/log")  # This prefix must not match /login.
         command = ["python", "-c", Path(__file__).with_name("login_page.py").read_text()]
         services["admin"] = image | {"entrypoint": command, "port": 8000, "hosts": ["admin"]}
         operator.edit("honeydue:services", lambda _: services)

@@ -43,7 +43,7 @@ def test_valid_and_rejected_traefik_changes_cause_no_downtime(
     file = operator.checkout / "honeydue/kubernetes/traefik_values.py"
     settings = file.read_text()
     with user.requesting_continuously() as responses:
-        file.write_text(settings.replace("256Mi", "512Mi", 1))  # the request, and not its limit
+        file.write_text(settings.replace("256Mi", "512Mi", 1))  # Raise only the memory request.
         refused = operator.run("pulumi", "up", "--yes", "--skip-preview")
         assert "must be less than or equal to memory limit" in refused.text
         assert refused.code

@@ -29,7 +29,7 @@ def workloads(*changes: sample.Change) -> dict[str, Recorded]:
 
 
 def pod(workload: Recorded) -> dict[str, Any]:
-    """The pods' spec."""
+    """Return the workload's pod spec."""
     return dict(workload.inputs["spec"]["template"]["spec"])
 
 

@@ -39,8 +39,7 @@ KINDS: dict[str, Any] = {
 
 
 def typed(kind: type[Model], given: dict[str, Any]) -> Model:
-    """Make an object of the fields that a test cares about. The others that an API server always
-    sends are blank."""
+    """Build an object from the given fields, with empty values for other required fields."""
     return msgspec.convert(_completed(kind, given), kind)
 
 
@@ -51,7 +50,7 @@ _fields = cache(msgspec.structs.fields)
 def _completed(kind: Any, given: Any) -> Any:
     if get_origin(kind) is list:
         return [_completed(get_args(kind)[0], item) for item in given or ()]
-    if get_origin(kind) not in (None, dict):  # It is optional.
+    if get_origin(kind) not in (None, dict):  # an optional type
         return _completed(get_args(kind)[0], given)
     if not (isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
         return kind() if given is None else given
@@ -98,13 +97,13 @@ class FakeCluster(Cluster):
         default_factory=lambda: {f"honeydue-{i}": node(f"honeydue-{i}") for i in (1, 2, 3)}
     )
     health: dict[str, Response] = field(default_factory=dict)
-    """Node → what its own API server says instead of HEALTHY."""
+    """Node name → the response that its API server returns instead of HEALTHY."""
     members: dict[str, str] = field(default_factory=dict)
-    """Of etcd, beside those that have a node: the node's name → the member's."""
+    """The etcd members that have no Node object, as node name → member name."""
     pods: list[Any] = field(default_factory=list)
     evictable: Callable[[str], bool] = lambda _: True
     requests: list[tuple[str, str, Any]] = field(default_factory=list)
-    """What was changed."""
+    """The write requests received, as (method, path, body)."""
     clock: float = 0.0
     later: dict[float, Callable[[], object]] = field(default_factory=dict)
 
@@ -116,10 +115,10 @@ class FakeCluster(Cluster):
         }
         super().__init__(json.dumps(kubeconfig), httpx2.MockTransport(self._respond))
         self.others: dict[str, Any] = {}
-        """All other objects, by kind and name: `configmaps/operation`. A text is a page."""
+        """Other objects by kind and name (`configmaps/operation`). Strings are raw responses."""
 
     def own_the_clock(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """From now on `wait_until` advances `clock`, and does not sleep."""
+        """Make `wait_until` advance `clock` instead of sleeping."""
         monkeypatch.setattr(waiting, "sleep", self._sleep)
         monkeypatch.setattr(waiting, "monotonic", lambda: self.clock)
 

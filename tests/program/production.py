@@ -24,7 +24,7 @@ def images(resource: Recorded) -> dict[str, str]:
 
 
 def vendor(resource: Recorded) -> Mapping[str, Any]:
-    """A resource's outputs."""
+    """Return the simulated provider outputs for a resource."""
     kind = resource.type.rpartition(":")[2]
     if kind == "Command" and resource.name.startswith(
         "release"

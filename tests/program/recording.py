@@ -39,7 +39,7 @@ _SIGNATURE = "4dabf18193072939515e22adb298388d"
 
 @dataclass(frozen=True)
 class Recorded:
-    """One registered resource: plain inputs (secrets unwrapped), and every option worth a test."""
+    """A registered resource, with its inputs (secrets unwrapped) and resource options."""
 
     type: str
     name: str
@@ -73,17 +73,17 @@ class Recording:
 
     resources: list[Recorded] = field(default_factory=list)
     component_outputs: dict[str, Properties] = field(default_factory=dict)
-    """URN → what `register_outputs` said."""
+    """URN → the outputs passed to `register_outputs`."""
     exports: Properties = field(default_factory=dict)
-    """What `pulumi.export` said (unknown ones as pulumi's Unknown)."""
+    """The values passed to `pulumi.export`. Unknown values appear as Pulumi's Unknown."""
     requests: list[Properties] = field(default_factory=list)
-    """All that the engine is asked, as it is on the wire."""
+    """All requests to the engine, in wire format."""
 
     def __iter__(self) -> Iterator[Recorded]:
         return iter(self.resources)
 
     def all(self, type_: str) -> list[Recorded]:
-        """Every resource of that type: `Server`, or the whole token."""
+        """Return all resources of a type, given its short name (`Server`) or full token."""
         return [r for r in self.resources if r.type == type_ or r.type.endswith(f":{type_}")]
 
     def one(self, type_: str, name: str | None = None) -> Recorded:
@@ -114,7 +114,7 @@ class Recording:
 
 
 def no_outputs(_: Recorded) -> Mapping[str, Any]:
-    """The default: a resource's outputs are its inputs and nothing else."""
+    """Add no computed outputs, so that a resource's outputs equal its inputs (the default)."""
     return {}
 
 
@@ -176,7 +176,7 @@ class _Monitor(mocks.MockMonitor):
         recorded.outputs.update(inputs)
         recorded.outputs.update(self._outputs(recorded))
         with self._lock:
-            # A number: the program may turn an id into an int, as Hetzner's API wants it.
+            # IDs are numeric, because the program may convert them to int for the Hetzner API.
             number = str(crc32(urn.encode())) if request.custom else ""
             identity = recorded.outputs.pop("id", number)
             self._recording.resources.append(recorded)
@@ -199,7 +199,7 @@ class _Monitor(mocks.MockMonitor):
 
 
 def _marked(outputs: Properties, recorded: Recorded) -> Properties:
-    """Marks what the engine would mark: secret inputs come back as secret outputs."""
+    """Mark outputs as secret the way the engine does, including those of secret inputs."""
     keys = {path.split(".")[0].split("[")[0] for path in recorded.secrets}
     keys |= set(recorded.additional_secret_outputs)
     return {
@@ -215,7 +215,7 @@ def _struct(value: Properties) -> Any:
 
 
 def _plain(value: Any, path: str = "") -> tuple[Any, set[str]]:
-    """The value without secret marks, whole floats as ints, and the paths that were secret."""
+    """Unwrap secrets and convert whole floats to ints. Return the value and its secret paths."""
     if isinstance(value, dict):
         if value.get(_SIGNATURE) == SECRET:
             plain, _ = _plain(value["value"], path)
@@ -248,7 +248,7 @@ def record(
     preview`; such inputs are recorded as `UNKNOWN`.
     """
     recording = Recording()
-    # As Pulumi's Python host does. Else asyncio repeats an error for each output that awaited it.
+    # Match Pulumi's Python host. Otherwise asyncio logs an error for each output that awaited it.
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)

@@ -12,7 +12,7 @@ from tests.program.fake_cluster import typed
 
 
 class Steps:
-    """`failing`: the step that raises."""
+    """Fake release steps. The step named by `failing` raises an error."""
 
     def __init__(self, failing: str = "") -> None:
         self.done: list[str] = []

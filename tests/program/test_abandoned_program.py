@@ -17,7 +17,7 @@ ENDINGS = {
 
 
 def errors_of_a_program(ending: str) -> str:
-    """Return the standard error of a run of Pulumi's runtime that has this ending."""
+    """Run a script that uses Pulumi's runtime and ends with `ending`. Return its stderr."""
     script = f"""
 import atexit, contextlib, signal, sys
 from asyncio import new_event_loop, sleep

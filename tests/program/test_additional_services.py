@@ -82,7 +82,7 @@ def test_a_service_is_not_restarted_by_a_secret_it_does_not_list() -> None:
     }
 
 
-def test_a_secret_that_is_a_file_is_no_variable() -> None:
+def test_a_file_secret_is_not_an_environment_variable() -> None:
     files = sample.both(
         with_service(
             "api",

@@ -35,7 +35,7 @@ from rehearsal.registry.fake import FakeRegistry
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
-READ: Final = "YTpyZWFkcw=="  # a:reads
+READ: Final = "YTpyZWFkcw=="  # "a:reads" in base64
 PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
 STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
 FAKE_TOOL: Final = """\
@@ -105,7 +105,7 @@ class Workspace:
         (self.app / "Dockerfile").write_text(STAGES)
         self.release = self.commit()
         self.arguments: dict[str, str] = {}
-        self.custom_images: list[Image] = []  # in place of honeyDue's three
+        self.custom_images: list[Image] = []  # overrides honeyDue's three images
         self.fails: dict[str, tuple[int, str]] = {}
         programs = folder / "bin"
         programs.mkdir()
@@ -258,7 +258,7 @@ def test_registry_credentials_have_the_form_of_docker_auth_config() -> None:
     assert Credentials.read(READER.docker_config) == READER
 
 
-def test_what_is_not_committed_is_not_in_the_image(workspace: Workspace) -> None:
+def test_uncommitted_changes_are_not_in_the_image(workspace: Workspace) -> None:
     before = workspace.images()
     (workspace.app / ".env").write_text("PASSWORD=canary")
     (workspace.app / "Dockerfile").write_text("FROM somewhere-else AS api\n")
@@ -440,7 +440,7 @@ def test_an_unused_argument_is_rejected_only_if_the_service_specifies_it(
 
 
 def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspace) -> None:
-    cache = workspace.folder / "cache-is-locked"  # as trivy does
+    cache = workspace.folder / "cache-is-locked"  # The real trivy also locks its cache.
     (workspace.folder / "bin/trivy").write_text(
         f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
     )

@@ -1,5 +1,4 @@
-"""node.sh under bash, with stubs for the machine's commands and a prefix for its paths. Nothing
-else runs it before a real node does."""
+"""Test node.sh under bash, with stub commands and a prefix for its paths."""
 
 from __future__ import annotations
 
@@ -35,7 +34,8 @@ cat "$file"
 class Machine:
     """A node's disk, with stub commands that read responses from files and record their calls.
 
-    curl: answers/<host><path with _>: the body; missing file: connection refused (exit code 7).
+    The curl stub reads the response body from answers/<host><path with _>. If that file is missing,
+    it exits with code 7 (connection refused).
     """
 
     root: Path
@@ -132,7 +132,10 @@ def added_rules(machine: Machine) -> list[str]:
 
 
 def test_pods_are_kept_from_the_metadata_service(machine: Machine) -> None:
-    """It has user_data, with all keys. Root needs it until the private NIC is set up."""
+    """The metadata service exposes user_data, which contains all keys.
+
+    Root needs access to the service until the private NIC is configured.
+    """
     machine.must("metadata")
     assert added_rules(machine) == [
         "iptables -w -t raw -I PREROUTING -d 169.254.169.254 -j DROP",
@@ -247,13 +250,13 @@ def test_a_node_that_was_ready_once_never_bootstraps_again(machine: Machine) -> 
 def test_an_agent_joins_through_a_live_manager_at_each_start(machine: Machine) -> None:
     machine.set_response("10.10.1.13/ping", "pong", after=2)
     machine.must("join", AGENT="true")
-    # Nothing else: `k3s agent` does not start with a key that only a server has.
+    # Only `server` is set, because `k3s agent` fails to start with server-only options.
     assert machine.drop_in("20-join.yaml") == "server: https://10.10.1.13:6443\n"
     machine.dies("10.10.1.13")
     machine.set_response("10.10.1.11/ping", "pong")
     machine.must("join")
     assert machine.joined == "10.10.1.11"
-    # All managers of its first start were replaced by others, which K3s itself knows.
+    # All original managers have been replaced. K3s tracks their replacements itself.
     machine.dies("10.10.1.11")
     machine.must("join")
     assert machine.joined == "10.10.1.11"

@@ -43,7 +43,7 @@ def condition(fake_cluster: FakeCluster, name: str, kind: str, status: str) -> N
 def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: FakeCluster) -> None:
     assert not any(node.problem for node in fake_cluster.nodes().values())
     fake_cluster.health["honeydue-1"] = (
-        NO_RESPONSE  # deleted less than 40 s ago: its Node still says Ready
+        NO_RESPONSE  # The server was deleted under 40 s ago, so its Node is still Ready.
     )
     fake_cluster.health["honeydue-2"] = ApiResponse(500, "[-]etcd failed: withheld\n")
     condition(fake_cluster, "honeydue-3", "EtcdIsVoter", "False")
@@ -70,12 +70,12 @@ def test_an_unreachable_cluster_is_never_treated_as_empty(fake_cluster: FakeClus
     ("managers", "unhealthy", "name", "stops", "leaves"),
     [
         (3, [], 1, True, True),
-        (3, [2], 2, True, True),  # a dead one is replaced at once
+        (3, [2], 2, True, True),  # An unhealthy manager can be replaced immediately.
         (3, [2], 1, False, False),
         (5, [4, 5], 4, True, True),
         (5, [4, 5], 1, False, False),
         (5, [5], 1, True, True),
-        (2, [], 1, False, True),  # half way from three to one
+        (2, [], 1, False, True),  # while scaling from three managers to one
         (1, [], 1, True, False),
     ],
 )
@@ -119,7 +119,7 @@ def test_a_drained_node_has_no_pod_of_a_service_and_a_new_traefik(
         pod("api-2", "honeydue-2"),
         pod("traefik-1", "honeydue-1", "DaemonSet", **traefik),
     ]
-    needed = {"api-1"}  # its service has too few others just now
+    needed = {"api-1"}  # Its service has too few other pods to allow an eviction yet.
     fake_cluster.evictable = lambda name: name not in needed
     fake_cluster.later = {20.0: needed.clear}
     fake_cluster.drain("honeydue-1")
@@ -138,7 +138,7 @@ def test_a_drained_node_has_no_pod_of_a_service_and_a_new_traefik(
 def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(
     fake_cluster: FakeCluster,
 ) -> None:
-    """K3s drops the member of a Node that is deleted, so it is given one."""
+    """K3s removes an etcd member when its Node is deleted, so a Node is created first."""
     fake_cluster.members = {"honeydue-4": "honeydue-4-0a1b2c3d"}
     member = fake_cluster.nodes()["honeydue-4"]
     assert (member.manager, member.problem) == (True, "it is an etcd member without a Node object")
@@ -153,7 +153,7 @@ def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(
     assert "honeydue-4" not in fake_cluster.nodes()
 
 
-# --- on the wire ---
+# --- HTTP client ---
 
 
 @contextmanager

@@ -33,7 +33,7 @@ def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node(
 def test_standby_does_not_affect_users_of_the_old_cluster(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its worker sends reminders, too: a second one would send each twice."""
+    """The old cluster's worker still sends reminders, so a second worker would duplicate them."""
     hosts = {"api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com"}
     monkeypatch.setattr(Cloudflare, "records", lambda _: [])
     recording = run(monkeypatch, STANDBY)
@@ -53,7 +53,7 @@ def test_standby_does_not_affect_users_of_the_old_cluster(
 def test_a_record_is_deleted_before_its_server_and_survives_its_replacement(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Pulumi deletes in the order of direct dependencies, and replaces along inputs."""
+    """Pulumi orders deletions by direct dependencies, and propagates replacements via inputs."""
     recording = run(monkeypatch)
     servers = {server.urn: server.name for server in recording.all("Server")}
     for record in recording.all("DnsRecord"):
@@ -62,7 +62,7 @@ def test_a_record_is_deleted_before_its_server_and_survives_its_replacement(
         assert not any(urns & servers.keys() for urns in record.property_dependencies.values())
 
 
-def test_a_shuffled_list_of_ranges_is_no_change() -> None:
+def test_reordering_ip_ranges_causes_no_diff() -> None:
     assert checked(PINNED) == checked(list(reversed(PINNED)))
 
 

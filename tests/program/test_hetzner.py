@@ -1,4 +1,4 @@
-"""The servers, with all that they need at Hetzner."""
+"""Test the servers and the Hetzner resources that they depend on."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
 
 
 def test_server_ignores_changes_of_image_type_location_and_user_data(production: Recording) -> None:
-    """Another of these inputs would replace it, or switch it off."""
+    """Changing one of these inputs would replace the server or power it off."""
     (key,) = production.all("SshKey")
     for server in production.all("Server"):
         assert server.inputs["deleteProtection"], "until it has left"

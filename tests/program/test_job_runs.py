@@ -1,4 +1,4 @@
-"""A Job that cannot start ends the wait, and is deleted. No time passes."""
+"""Test with a simulated clock that a Job that cannot start is reported and deleted."""
 
 from __future__ import annotations
 

@@ -28,14 +28,14 @@ NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
 
 @pytest.fixture
 def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
-    """Three managers, at Hetzner too."""
+    """Provide a cluster of three managers, each with a server in the fake Hetzner API."""
     for name in NODES:
         make(hetzner, name)
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
     fake_cluster = FakeCluster()
     state_has(monkeypatch)
     fake_cluster.own_the_clock(monkeypatch)
-    # Pulumi would want an engine.
+    # Real resource hooks require a Pulumi engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
     monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
     return fake_cluster
@@ -130,7 +130,7 @@ def test_new_keys_are_refused_when_the_cluster_exists(
     hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("honeydue.clients.state.resources", list)
-    hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
+    hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # an unmanaged server
     check(keys_known=False)
     make(hetzner, "honeydue-2")
     check(keys_known=True)
@@ -187,7 +187,7 @@ def test_lost_node_is_removed_before_its_successor_joins(
 
 
 def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> None:
-    """It was made with honeydue:protect false."""
+    """A server created with honeydue:protect set to false has no deletion hook."""
     begin(fake_cluster, nodes(1))
     for server in project().ours.values():
         client().protect(server, on=False)
@@ -200,7 +200,7 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
         )
     for name in NODES[1:]:
         del fake_cluster.listed[name]
-    begin(fake_cluster, nodes(1))  # they have left, and `up` was killed
+    begin(fake_cluster, nodes(1))  # The nodes left the cluster before `up` was killed.
 
 
 def wait(fake_cluster: FakeCluster) -> None:
@@ -218,7 +218,7 @@ def test_up_waits_for_new_servers_and_for_no_others(
     state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
     wait(fake_cluster)
     state_has(monkeypatch)
-    monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # they are older
+    monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # The servers no longer count as new.
     wait(fake_cluster)
 
 

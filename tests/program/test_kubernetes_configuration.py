@@ -41,7 +41,7 @@ def test_each_service_has_what_it_reads_and_the_admin_panel_no_secret() -> None:
 
 
 def backwards(stack: dict[str, Any]) -> None:
-    """The same variables in another order."""
+    """Reverse the order of the environment variables."""
     stack["environment"] = dict(reversed(stack["environment"].items()))
 
 

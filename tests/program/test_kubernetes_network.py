@@ -19,11 +19,11 @@ POLICY = "kubernetes:networking.k8s.io/v1:NetworkPolicy"
 APPLE, METADATA = "17.188.143.34", "169.254.169.254"
 NODE, POD, SERVICE = "10.10.1.12", "10.42.1.7", "10.43.0.10"
 FLANNEL, BRIDGE = "10.42.255.0", "10.42.1.1"
-"""Of a node: what Traefik's packets to other nodes bear, and what any container can take."""
+"""Node addresses: the source of Traefik's cross-node traffic, and one any container can claim."""
 
 
 def admits(peer: dict[str, Any], other: str) -> bool:
-    """`other`: an address, or a workload's name."""
+    """Return whether a policy peer matches `other`, an IP address or a workload name."""
     if "ipBlock" in peer:
         block = peer["ipBlock"]
         if not other[0].isdigit():
@@ -62,7 +62,7 @@ def allowed(specs: Collection[Any], direction: str, name: str, other: str, port:
     )
 
 
-def test_what_no_rule_allows_is_denied() -> None:
+def test_traffic_is_denied_by_default() -> None:
     denied = {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
     assert denied in [policy.inputs["spec"] for policy in declared().all(POLICY)]
 
@@ -79,7 +79,7 @@ def test_what_no_rule_allows_is_denied() -> None:
 def test_ingress_policies_admit_only_the_callers(
     name: str, port: int, may: set[str], may_not: set[str]
 ) -> None:
-    """Traefik is in the host's network, so it comes from a node's addresses."""
+    """Traefik uses the host network, so its connections come from node addresses."""
     assert {other for other in may | may_not if reaches(other, name, port)} == may
     assert not any(reaches(other, name, 22) for other in may - {NODE, FLANNEL})
 
@@ -87,7 +87,7 @@ def test_ingress_policies_admit_only_the_callers(
 @pytest.mark.parametrize(
     ("name", "ports"),
     [
-        ("api", {443, 2197, 5432, 587}),  # Apple's second port, database and mail
+        ("api", {443, 2197, 5432, 587}),  # HTTPS, the alternate APNs port, PostgreSQL, SMTP
         ("worker", {443, 2197, 5432, 587}),
         ("admin", {443}),
         ("database", {22, 53, 80, 443, 587, 2197, 5432, 6379, 6443}),  # its server, its bucket

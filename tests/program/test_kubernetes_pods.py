@@ -61,7 +61,7 @@ def test_each_service_runs_its_image_by_digest_after_its_dependencies(name: str)
     (container,) = pod(workload)["containers"]
     place = "public.ecr.aws/docker/library" if name == "redis" else "gitea.treytartt.com/admin"
     assert re.fullmatch(rf"{place}/[a-z0-9:.-]+@sha256:[0-9a-f]{{64}}", container["image"])
-    # Its ConfigMaps, Secrets and PriorityClass: their names are the only ones that begin so.
+    # Only the pod's ConfigMaps, Secrets and PriorityClass have names with these prefixes.
     names = {*re.findall(r'"((?:honeydue|gitea)-[\w-]+)"', json.dumps(pod(workload)))}
     urns = {
         resource.inputs["metadata"]["name"]: resource.urn
@@ -101,7 +101,7 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
     spec = pod(workload)
     assert max(toleration["tolerationSeconds"] for toleration in spec["tolerations"]) <= 10
     assert len(spec["tolerations"]) == 2, "not-ready and unreachable"
-    # Another volume would stay on that node.
+    # Any other volume type would be tied to the lost node.
     assert {key for volume in spec["volumes"] for key in volume} <= {
         *("name", "emptyDir", "configMap", "secret")
     }
@@ -114,7 +114,7 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
 
 
 def test_a_single_node_gets_the_declared_replicas_and_one_coredns() -> None:
-    """A second CoreDNS would wait for a node for ever."""
+    """A second CoreDNS pod would stay Pending forever."""
     one_node = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
     assert workloads(one_node)["api"].inputs["spec"]["replicas"] == 3
     dns = [
@@ -152,7 +152,7 @@ SLOW = sample.with_service("api", startSeconds=3600)
 def test_a_migration_may_take_as_long_as_the_settings_say(
     changes: tuple[sample.Change, ...], minutes: int
 ) -> None:
-    """The probe ends it by killing the pod, and `up` gives up at the deadline."""
+    """Neither the startup probe nor the progress deadline may cut the migration short."""
     by_name = workloads(*changes)
     (container,) = pod(by_name["api"])["containers"]
     probe = container["startupProbe"]
@@ -161,8 +161,11 @@ def test_a_migration_may_take_as_long_as_the_settings_say(
 
 
 def test_two_nodes_are_enough_for_a_release() -> None:
-    """Of 4 cores and 7700 MiB, K3s and Traefik keep 1.1 cores and 2816 MiB on each node. CoreDNS
-    and metrics-server ask for 350m and 474 MiB. Two fifths are left for what was not foreseen."""
+    """Resource requests during a rollout must leave 40% headroom on two nodes.
+
+    Each node has 4 cores and 7700 MiB, of which K3s and Traefik reserve 1.1 cores and 2816 MiB.
+    CoreDNS and metrics-server request 350m and 474 MiB.
+    """
     cpu, memory = 350, 474
     for workload in workloads().values():
         spec = workload.inputs["spec"]
@@ -177,7 +180,7 @@ def test_two_nodes_are_enough_for_a_release() -> None:
 
 
 def test_a_full_redis_deletes_no_lock_of_the_queue_and_can_rewrite_its_file() -> None:
-    """Every other policy deletes locks to make room, and a task without its lock runs twice."""
+    """Every policy except noeviction evicts locks, and a task without its lock runs twice."""
     assert "maxmemory-policy noeviction\n" in redis_files(RedisSettings())["redis.conf"]
     own = RedisSettings(memory="2Gi", eviction_policy="allkeys-lru")
     assert "maxmemory 2048mb\nmaxmemory-policy allkeys-lru\n" in redis_files(own)["redis.conf"]

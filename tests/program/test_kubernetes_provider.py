@@ -26,7 +26,7 @@ def test_another_kubeconfig_replaces_nothing_and_no_preview_hides_a_dead_cluster
     provider = declared().one("pulumi:providers:kubernetes")
     assert provider.inputs["clusterIdentifier"] == "honeydue-prod"
     assert provider.inputs["upsertExistingObjects"] == "true", "a killed `up` leaves some"
-    # Only the one command that rebuilds sets these, in its environment.
+    # These options would hide an unreachable cluster.
     assert not {"deleteUnreachable", "skipUpdateUnreachable"} & provider.inputs.keys()
 
 
@@ -42,7 +42,7 @@ def test_every_object_has_a_fixed_name_and_is_deleted_with_the_namespace() -> No
         if resource.type.startswith("kubernetes:"):
             metadata = resource.inputs["metadata"]
             assert metadata["name"], "or Pulumi adds a random suffix"
-            # Another owner would be a conflict after a killed `up`.
+            # A different field manager would cause a conflict after a killed `up`.
             assert metadata["annotations"]["pulumi.com/patchFieldManager"] == FIELD_OWNER
             if metadata.get("namespace") == "honeydue":
                 assert resource.deleted_with == namespace.urn, resource.name
@@ -69,7 +69,7 @@ def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
     ],
 )
 def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: str) -> None:
-    """By their values.schema.json, only one of both charts has these, or they differ in type."""
+    """These values exist in only one chart's values.schema.json, or differ in type."""
     values = traefik_values(
         namespace="honeydue", trusted_ips=["173.245.48.0/20"], k3s=CARRIED.version
     )
@@ -77,8 +77,10 @@ def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: s
 
 
 def test_origin_pull_ca_is_renewed_half_a_year_before_it_expires() -> None:
-    """When this fails: https://developers.cloudflare.com/ssl/origin-configuration/
-    authenticated-origin-pull/set-up/global/ has the new one."""
+    """If this test fails, download the new CA from Cloudflare.
+
+    https://developers.cloudflare.com/ssl/origin-configuration/authenticated-origin-pull/set-up/global/
+    """
     ca = x509.load_pem_x509_certificate(ORIGIN_PULL_CA.encode())
     assert ca.not_valid_after_utc > datetime.now(UTC) + timedelta(days=180)
 

@@ -30,5 +30,5 @@ def test_a_secret_is_masked_as_loggers_escape_it(written: str) -> None:
     assert mask(f"password={written} failed") == "password=[secret] failed"
 
 
-def test_a_line_holds_no_markup_of_pulumi() -> None:
+def test_a_log_line_contains_no_pulumi_markup() -> None:
     assert sanitize("GET /<{%foo%}>") == "GET /<{ %foo%}>"

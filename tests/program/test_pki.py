@@ -1,4 +1,4 @@
-"""The cluster's keys: whoever loses them has lost the cluster and its snapshots."""
+"""Test the cluster's keys. Losing them means losing the cluster and its snapshots."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import yaml
 from .test_whole_program import run
 
 
-def test_the_token_on_every_node_has_the_hash_of_the_cas_file_there(
+def test_each_nodes_token_contains_the_hash_of_its_ca_file(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for server in run(monkeypatch).all("Server"):

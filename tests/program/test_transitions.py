@@ -152,7 +152,7 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
     first, built = deploy(old, Recording())
     second, changed = deploy(new, first)
 
-    # Pulumi updates what keeps its name at once, and deletes the rest after a run that succeeds.
+    # Pulumi updates same-named policies immediately, and deletes the rest after a successful run.
     meanwhile = policies(first) | policies(second)
     assert policies(first).items() <= meanwhile.items()
     for callers, callees in product((old, new), repeat=2):

@@ -61,7 +61,7 @@ def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
     """Start the api and the objects that it references in a separate namespace."""
     image = f"{forge.server}/{USER}/honeydue-api"
     arguments = [f"--build-arg={name}={value}" for name, value in forge.build_args.items()]
-    arguments.append(f"--label=for={namespace}")  # what the node has already is not pulled again
+    arguments.append(f"--label=for={namespace}")  # A unique image forces the node to pull it.
     to = ["--provenance=false", "--target=api", "--push", f"--tag={image}:real", str(EXAMPLE)]
     forge.builder.build([*arguments, *to], forge.server)
     restricted = {"pod-security.kubernetes.io/enforce": "restricted"}

@@ -1,4 +1,4 @@
-"""A release with Pulumi's own engine: when Docker is needed, and when not."""
+"""Test which releases require Docker, using the real Pulumi engine."""
 
 from __future__ import annotations
 

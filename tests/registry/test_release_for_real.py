@@ -30,7 +30,7 @@ NO_CHECKOUT: Final = "/nowhere"
 @dataclass(frozen=True)
 class Operator:
     app: Path
-    prefix: str  # of the images' names
+    prefix: str  # image name prefix
     environment: dict[str, str]
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
@@ -97,10 +97,10 @@ def test_a_release_is_reused_and_only_changed_services_get_new_images(
     assert operator.release(first, *digests(before), app=NO_CHECKOUT) == before
 
 
-def test_a_changed_file_of_the_admin_panel_has_another_date(
+def test_a_changed_admin_panel_file_gets_a_new_modification_time(
     operator: Operator, forge: Forge, tmp_path: Path
 ) -> None:
-    """Next.js tells browsers by date and size whether it has changed."""
+    """Next.js derives a file's cache validator from its modification time and size."""
 
     def date(image: str) -> float:
         (tmp_path / "Dockerfile").write_text(f"FROM {image}\n")

@@ -1,4 +1,4 @@
-"""Debian's docker-registry with token login, as GHCR and Docker Hub have it."""
+"""Test token authentication, which GHCR and Docker Hub use, against Debian's docker-registry."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ WRITER: Final = Credentials("registry.acme.dev", "acme", "pushes")
 
 
 def signed(password: str) -> str:
-    """Return a token by https://distribution.github.io/distribution/spec/auth/jwt/."""
+    """Return a JWT as specified in https://distribution.github.io/distribution/spec/auth/jwt/."""
 
     def encoded(data: bytes) -> str:
         return base64.urlsafe_b64encode(data).decode().rstrip("=")
@@ -95,7 +95,7 @@ def url(
 
 
 def push(url: str, tag: str) -> str:
-    """Return the image's name, with its digest."""
+    """Push an empty image, and return its name with its digest."""
     blob = json.dumps({"tag": tag}).encode()
     digest = f"sha256:{hashlib.sha256(blob).hexdigest()}"
     kind = "application/vnd.oci.image.{}.v1+json"
@@ -129,7 +129,7 @@ def test_a_public_image_is_looked_up_without_another_registrys_token(url: str) -
     image = push(url, "1.0").replace("@", ":1.0@")
     other = Credentials("gitea.acme.dev", "acme", "rejected")
     assert pull_failure(image, other) == ""
-    assert pull_failure(image.partition("/")[2], other) == ""  # As Docker Hub's are written.
+    assert pull_failure(image.partition("/")[2], other) == ""  # Docker Hub names omit the host.
     assert "does not have" in pull_failure(image[:-64] + "0" * 64, other)
     assert "denies" in pull_failure(image.replace("notes-web", "private"), other)
     assert "denies" in pull_failure(image, replace(other, server=WRITER.server))

@@ -16,7 +16,7 @@ import pytest
 
 from rehearsal.home import REPOSITORY
 
-# `docker exec` runs the command here, but with nothing of the caller's environment.
+# The fake `docker exec` runs the command locally, without the caller's environment.
 DOCKER = """#!{python}
 import json, os, pathlib, sys
 here = pathlib.Path(__file__).parent

@@ -41,7 +41,7 @@ BACK_UP: Final = (
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
-    """The root file system, with a checkout of one node in /checkout."""
+    """Yield a root file system with a checkout in /checkout that is configured for one node."""
     root = tmp_path / "rootfs"
     subprocess.run(
         ["debootstrap", "--variant=minbase", "bookworm", root],

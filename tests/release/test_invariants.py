@@ -1,7 +1,7 @@
-"""The invariants of releases (docs/decisions.md), after every sequence of operations.
+"""Check the release invariants (docs/decisions.md) after every sequence of operations.
 
-The expectations come from the test's own diary, and not from the history under test. The sixth
-invariant is about `ops`, and is in tests/ops/test_deploy.py.
+Expected values come from the test's own records, not from the history under test. The sixth
+invariant concerns `ops`, and is tested in tests/ops/test_deploy.py.
 """
 
 from __future__ import annotations

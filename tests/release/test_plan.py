@@ -1,4 +1,4 @@
-"""Single decisions about a release."""
+"""Test individual release planning decisions."""
 
 from __future__ import annotations
 

@@ -113,7 +113,7 @@ Change = Callable[[dict[str, Any]], None]
 
 
 def config(path: str, value: object) -> Change:
-    """Sets `dns.zoneId`, `cluster.nodes.0.name`…; `GONE` removes it."""
+    """Return a change that sets a path such as `cluster.nodes.0.name`. `GONE` removes the key."""
 
     def change(stack: dict[str, Any]) -> None:
         *parents, last = path.split(".")
@@ -161,7 +161,7 @@ GROWN: Final = both(
     with_service("pdf", image=FOREIGN, port=3000),
     with_service("cleanup", extends="api", command=["cleanup"], schedule="0 3 * * *"),
 )
-"""The table after some weeks."""
+"""The services config after several weeks of changes."""
 
 
 def settings(*changes: Change, stack: str = "prod") -> Settings:

@@ -1,4 +1,7 @@
-"""Which requests pass through which middleware. tests/production/test_everyday.py has Traefik."""
+"""Test which middlewares apply to which requests.
+
+tests/production/test_everyday.py uses the real Traefik.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +78,7 @@ def test_an_invalid_entry_is_reported(entry: Any, words: str) -> None:
 
 
 @pytest.mark.parametrize("users", ["anna:hunter2", None])
-def test_the_list_of_users_must_be_there_and_have_hashes(users: str | None) -> None:
+def test_the_user_list_must_exist_and_contain_hashes(users: str | None) -> None:
     (problem,) = problems(
         with_service("admin", middlewares=[LOGIN]), config("secrets.USERS", users)
     )

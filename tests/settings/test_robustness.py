@@ -40,7 +40,7 @@ def error_output(change: Change) -> str:
 
 
 def paths(value: Any, path: str = "") -> Iterator[str]:
-    """Every place of the sample, from whole sections down to single values."""
+    """Yield every config path in `value`, from whole sections down to single values."""
     if path:
         yield path
     if isinstance(value, dict | list):

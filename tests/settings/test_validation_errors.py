@@ -137,7 +137,7 @@ BACKUPS: Final = {
             f"{SET} --path 'honeydue:dns.adminHosts[0]' admin.myhoneydue.com",
             config("dns.adminEmails", ["me@myhoneydue.com"]),
         ),
-        # As an argument it would be taken for an option: it begins with -
+        # PEM starts with "-", so as an argument it would be parsed as an option.
         (f"{SET} --path honeydue:database.ca < ca.pem", config("database.ca", "ca.pem")),
         ("pulumi config rm -s prod honeydue:monitoring", config("monitoring", "true")),
         ("write protect instead of protekt in Pulumi.prod.yaml", config("protekt", "true")),

@@ -41,7 +41,7 @@ TIMEOUT_SECONDS: Final = 60.0  # generous, for overloaded machines
 
 
 class Pod(ThreadingHTTPServer):
-    """`idle`: seconds after which it closes a connection, as Node.js does after five."""
+    """A fake pod that closes idle connections after `idle` seconds (five in Node.js)."""
 
     daemon_threads = True
 
@@ -49,9 +49,9 @@ class Pod(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.idle = idle
         self.started = threading.Event()
-        """The first byte of an upload is there."""
+        """Set when the first byte of an upload arrives."""
         self.disconnected = threading.Event()
-        """A connection was idle until one of both sides has closed it."""
+        """Set when either side closes an idle connection."""
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
@@ -63,7 +63,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._respond()
 
     def do_PUT(self) -> None:
-        """Reads what it is sent. It crashes at /crash, and has an error at /error."""
+        """Read the request body. Simulate a crash at /crash, and return 500 at /error."""
         self.close_connection = True
         self.rfile.read(int(self.headers["Content-Length"] or 1 << 20))
         if self.path == "/error":
