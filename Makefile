@@ -71,7 +71,7 @@ test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, 
 	@$(BIN)/python -m rehearsal.tools images
 	@$(PYTEST) -m gate
 
-bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (half an hour)
+bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (45 minutes)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(BIN)/python -m tests.bench
