@@ -115,7 +115,10 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     """
     history = stack.releases()
     line = f"Production runs {history.deployed}"
-    line += "." if outcome == Outcome.DONE else ", the same release as before."
+    if outcome == Outcome.DONE:
+        line += "."
+    else:
+        line = f"The deploy failed. {line}, the same release as before."
     if history.next_number != before.next_number and history.revisions[-1].verification:
         line += f" {history.revisions[-1].verification}."
     with suppress(OpsError):
