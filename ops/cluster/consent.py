@@ -75,7 +75,7 @@ def require_consent(dangers: Sequence[Danger], *, allowed: bool, fix: str) -> No
     """Print each dangerous change. Raise OpsError if there is one and `allowed` is False."""
     show_dangers(dangers)
     if dangers and not allowed:
-        raise OpsError("nothing was changed: --yes does not cover the lines marked DANGER", fix)
+        raise OpsError("nothing was changed: the changes marked DANGER need your approval", fix)
 
 
 def ways_to_proceed(dangers: Sequence[Danger], command: str) -> str:

@@ -32,7 +32,7 @@ Wanted = Annotated[
     typer.Argument(help="A revision number or a commit.", show_default="the previous release"),
 ]
 CodeOnly = Annotated[
-    bool, typer.Option("--code-only", help="Roll back only the images, and keep the live settings.")
+    bool, typer.Option("--code-only", help="Roll back only the images, not the settings.")
 ]
 
 app = Commands(preflight=None)  # The settings file may be stale or broken.

@@ -56,7 +56,7 @@ def both_options(stack: Stack, live: Live, target: Revision) -> str:
 
 
 def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
-    """Return advice on rolling back only the images (`--code-only`), keeping the live settings.
+    """Return advice on rolling back only the images (`--code-only`), and not the settings.
 
     Suggest the images of the revision `target` or, if those are already running, of an earlier one.
     """
@@ -67,10 +67,16 @@ def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
         with suppress(OpsError):
             plan = plan_for(stack, live, revision, code_only=True)
             if plan.release.images != live.history.live[-1].images:
-                consent = " --allow-danger" if dangers(plan) else ""
-                command = commands.ops(f"rollback {revision.number} --code-only{consent}")
-                return f"to keep the live settings, with the images of {revision}: {command}"
+                return _code_only_advice(plan, revision)
             if live.history.unfinished:  # The failed deploy changed only settings, not images.
                 break
     up = commands.pulumi("up")
-    return f"to keep the live settings, correct the faulty setting in the stack config, then: {up}"
+    return f"to fix forward, correct the faulty setting in the stack config, then: {up}"
+
+
+def _code_only_advice(plan: Plan, target: Revision) -> str:
+    """Return the `--code-only` command, followed by the dangerous changes that it still makes."""
+    remaining = [f"  even with --code-only, {danger.text}" for danger in dangers(plan)]
+    consent = " --allow-danger" if remaining else ""
+    command = commands.ops(f"rollback {target.number} --code-only{consent}")
+    return "\n       ".join([f"to restore only the images of {target}: {command}", *remaining])

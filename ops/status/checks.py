@@ -356,7 +356,8 @@ def _drifted(drift: Drift) -> Finding:
         cause += ". If this change was meant to undo a bad release, use `ops rollback` instead"
     elif drift.is_manual:
         cause += ". The fix below reverts this change"
-        cause += drift.adoption and f"; to keep it instead, deploy after `{drift.adoption}`"
+        if drift.adoption:
+            cause += f"; to keep it instead, run `{drift.adoption}`, then deploy a working release"
     return Finding(drift.name, _symptom(drift), "", cause, "", critical=not is_harmless)
 
 

@@ -345,6 +345,13 @@ def test_a_new_password_is_rolled_back_automatically_unless_it_is_live(
     assert stack.running("secrets.POSTGRES_PASSWORD") == "a-rotated-one"
 
 
+def test_code_only_is_not_offered_as_a_way_to_keep_a_manual_change(stack: FakeStack) -> None:
+    stack.release("bbbbbbb", {})
+    stack.fake.production = replace(stack.fake.production, drifts=(scaled("worker", 0),))
+    advice = refusal(stack, rollback)
+    assert re.search(r"--code-only --allow-danger\n.*change to worker will be reverted", advice)
+
+
 def test_the_failed_fix_of_a_stopped_worker_does_not_start_the_old_worker(stack: FakeStack) -> None:
     stack.fake.production = replace(stack.fake.production, drifts=(scaled("worker", 0),))
     stack.fake.ends["badbad0"] = "fails halfway"

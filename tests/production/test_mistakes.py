@@ -56,7 +56,7 @@ MISTAKES: Final = {
     "with 'cluster.nodes[3].name' honeydue-4; pulumi up --yes": "etcd needs a majority",
     "with 'cluster.nodes[0].serverType' cx43; pulumi up --yes": "changed from cx33 to cx43",
     "with kubeconfigs.colleague 1; pulumi preview | grep -q delete || echo all stay": "all stay",
-    "with 'services.admin.hosts[0]' panel; ops deploy --yes": "--yes does not cover",
+    "with 'services.admin.hosts[0]' panel; ops deploy --yes": "need your approval",
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c pulumi up --yes": "unset CLOUDFLARE_EMAIL",
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c ops deploy --dry-run": "1 Ruleset",
     # Commands
