@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 from collections.abc import Iterator
@@ -52,6 +53,15 @@ def _plain_advice() -> Iterator[None]:
     os.environ.pop(commands.STACK, None)
     yield
     os.environ.pop(commands.STACK, None)
+
+
+@pytest.fixture(autouse=True)
+def _unfreeze_objects() -> None:
+    """Undo the `gc.freeze()` of any earlier in-process run of the Pulumi program.
+
+    Hypothesis relies on `gc.get_referrers()`, which ignores frozen objects.
+    """
+    gc.unfreeze()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
