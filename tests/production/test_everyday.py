@@ -171,7 +171,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
     for line in (line for line in LINES if line not in SERVICE_LINES):
         folder = tmp_path if line.startswith("ops") else operator.checkout
-        typed = re.sub("^(ops deploy|ops rollback)$", r"\1 --yes", line)
+        typed = re.sub("^(ops deploy|ops rollback|pulumi up)$", r"\1 --yes", line)
         typed = re.sub("^make", f"HOME={tmp_path} make -o .venv/.set-up", typed)
         typed = re.sub("^kubectl", f"KUBECONFIG={kubeconfig} kubectl", typed)
         if line.endswith(" -f"):
@@ -198,6 +198,7 @@ def merged(old: Any, new: Any) -> Any:
 def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     settings = file.read_text()
+    operator.rehearsal("behave", "admin", "ok", "12")  # Earlier tests rolled back the last commit.
     operator.must("git", "init", "--quiet", "../web")
     commit_web(operator, "first")
     for name, value in (("SMS_KEY", "a-key"), ("NPM_TOKEN", "a-token"), ("ADMIN_USERS", USERS)):
