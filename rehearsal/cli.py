@@ -221,7 +221,7 @@ def behave(
     file = images.app_folder(home) / service / "failure.go"
     file.write_text(f"package main\n\n// rehearsal: {kind} {seconds}\n")
     images.commit(home, f"{service}: {kind}")
-    print(f"{service} at commit {images.release(home)}: {KINDS[kind]}")
+    print(f"Created commit {images.release(home)}, which changes {service} so that {KINDS[kind]}.")
     print("To deploy it: ops deploy")
     if kind == "answers-500":
         print(

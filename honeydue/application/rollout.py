@@ -88,7 +88,7 @@ def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]
 
 
 def identity(deployment: Object) -> list[str]:
-    """Return the Deployment's UID, declared spec hash and Kubernetes revision."""
+    """Return what identifies a rollout: the UID, and the `SPEC_HASH` and revision annotations."""
     return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
 
 
@@ -99,7 +99,7 @@ def declared_metadata(name: str) -> Mapping[str, Any]:
 
 
 def declared_identity(name: str) -> list[str | None]:
-    """Return a Deployment's UID and spec hash from Pulumi's state before this Pulumi run."""
+    """Return a Deployment's UID and `SPEC_HASH` annotation from Pulumi's state before this run."""
     meta = declared_metadata(name)
     return [meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)]
 

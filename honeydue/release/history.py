@@ -91,7 +91,7 @@ class History(Stored):
     revisions: list[Revision] = Field(default_factory=list)
     releases: dict[int, Release] = Field(default={}, repr=False)
     rollouts: dict[str, list[str]] = Field(default_factory=dict)
-    """Deployment → the UID, spec hash and Kubernetes revision of its last verified rollout."""
+    """Each Deployment's last verified rollout, as returned by `rollout.identity`."""
     infrastructure: dict[str, Any] = Field(default={}, repr=False)
     """The last applied infrastructure settings, with their secrets."""
 

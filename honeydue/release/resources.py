@@ -102,7 +102,7 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
 
 
 async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
-    """Return a Pulumi resource's `metadata.name`, spec hash and `triggers`, where present.
+    """Return a Pulumi resource's `metadata.name`, `SPEC_HASH` annotation and `triggers`, if set.
 
     Comparing these between the resource's inputs and outputs shows whether Pulumi updated it.
     """

@@ -72,7 +72,7 @@ class Losses:
             parts.append(f"Hetzner no longer has the server {', '.join(self.lost)}")
         if self.majority_lost and self.servers:
             parts.append("etcd has lost quorum, which needs a majority of the managers")
-        return "; ".join(parts) or "no server is lost"
+        return "; ".join(parts) or "no server has been deleted or powered off"
 
 
 def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:

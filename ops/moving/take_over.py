@@ -214,9 +214,9 @@ class TakeOver:
     def _is_a_worker(self, service: str) -> bool:
         """Return whether an imported service is a background worker.
 
-        Jobs are not workers, nor are workloads that user requests reach, directly or through
-        another service. Any other workload is a worker if it runs one of the application's images,
-        can access the application's data, or has no Kubernetes Service.
+        A job is never a worker. Neither is a workload that serves user traffic, whether from an
+        Ingress or from another service. Any other workload is a worker if it runs one of the
+        application's images, can access the application's data, or has no Kubernetes Service.
         """
         workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
@@ -494,7 +494,7 @@ def rbac_rules(old: OldApplication, workload: Workload) -> list[Object]:
 def _container(workload: Workload, defaults: Mapping[str, Any]) -> Fields:
     """Derive a service's user, writable paths, resources and timeouts from an old workload.
 
-    The disk size and the timeouts are never lower than those in `defaults`.
+    `defaults` sets the minimum for the ephemeral storage limit and the start and stop timeouts.
     """
     container, fields = workload.container, {}
     security = (workload.spec.get("securityContext") or {}) | (

@@ -141,7 +141,7 @@ def _address(rebuild: Rebuild) -> Iterator[OpsError]:
         return
     if is_blocked or not firewall.contains(rebuild.settings.operator.api_cidrs, address):
         rebuild.new_address = address
-        yield _Advisory(f"{address} is not allowed to reach the API server yet")
+        yield _Advisory(f"the rebuild will open the Kubernetes API to this machine ({address})")
 
 
 def check_cluster(rebuild: Rebuild) -> None:

@@ -135,7 +135,7 @@ def _unfinished_release(history: History) -> Finding:
 
 
 def _unfinished_run(snapshot: Snapshot) -> Finding | None:
-    cause = "only some of its changes were applied"
+    cause = "the update failed or was interrupted, so it may be only partly applied"
     fix = commands.ops("repair")
     unfinished = Finding(
         "a Pulumi update", "unfinished", "", cause, fix, critical=False, unfinished_run=True

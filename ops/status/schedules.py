@@ -23,11 +23,14 @@ def overview(services: Services, objects: Objects) -> Iterator[tuple[str, str]]:
     """Yield each scheduled service's name with a summary of its last success and next run."""
     for name, cron_job in _cron_jobs(services, objects).items():
         last = filled(cron_job.status).lastSuccessfulTime
-        text = f"succeeded {ago(last)}" if last else "has not succeeded yet"
+        text = f"last succeeded {ago(last)}" if last else "no successful run yet"
         if filled(cron_job.spec).suspend:
-            yield name, f"{text}, suspended"
+            yield name, f"{text}; the CronJob is suspended"
         else:
-            yield name, f"{text}, next on {_due(cron_job, datetime.now(UTC)):%d %b at %H:%M} UTC"
+            yield (
+                name,
+                f"{text}; next run on {_due(cron_job, datetime.now(UTC)):%d %b at %H:%M} UTC",
+            )
 
 
 def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ from typing import Final
 from rehearsal.home import Home
 
 KINDS: Final[Mapping[str, str]] = {
-    "ok": "the service works normally",
+    "ok": "no fault is simulated",
     "pull-fails": "the image cannot be pulled",
     "crashes": "the container exits with code 1 soon after each start",
     "exits": "the container becomes ready, then exits with code 1 after SECONDS",

@@ -44,7 +44,7 @@ def _restore_after_failure() -> None:
 
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("table"))
+    operator = Operator.in_folder(tmp_path_factory.mktemp("services"))
     try:
         result = operator.rehearsal()
         assert result.code == 0, result.text
