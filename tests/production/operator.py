@@ -21,7 +21,7 @@ from typing import Any
 import yaml
 
 from honeydue.k3s import go_yaml
-from rehearsal import serve
+from rehearsal import images, serve
 from rehearsal.environment import variables
 from rehearsal.home import Home
 
@@ -170,6 +170,12 @@ class Operator:
         result = self.run(*command, typed=typed, **environment)
         assert result.code == 0, f"{' '.join(command)} ended with {result.code}:\n{result.text}"
         return result.text
+
+    def behave(self, *behaviour: str) -> str:
+        """Commit a simulated fault to the sample application, and return the commit hash."""
+        result = self.rehearsal("behave", *behaviour)
+        assert result.code == 0, result.text
+        return images.release(Home(self.home))
 
     def up(self, **environment: str) -> str:
         return self.must("pulumi", "up", "--yes", "--skip-preview", **environment)

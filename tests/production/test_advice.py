@@ -70,9 +70,9 @@ def test_advice_for_a_manual_change_works(
 def test_advice_for_a_release_that_is_broken_behind_its_health_check_works(
     operator: Operator, user: User
 ) -> None:
-    operator.rehearsal("behave", "api", "answers-500")
+    operator.behave("api", "answers-500")
     print(operator.must(*OPS, "deploy", "--yes"))
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     assert {
         user.request("api.honeydue.test", path="/api/tasks").status_code for _ in range(20)
     } == {500}
@@ -80,9 +80,9 @@ def test_advice_for_a_release_that_is_broken_behind_its_health_check_works(
 
 
 def test_advice_for_a_killed_crashing_release_works(operator: Operator, user: User) -> None:
-    operator.rehearsal("behave", "api", "crashes")
+    operator.behave("api", "crashes")
     operator.kill_at("CrashLoopBackOff", *OPS, "deploy", "--yes")
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     follow(operator, user, for_seconds=30)
 
 
@@ -113,7 +113,7 @@ def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
     operator: Operator,
 ) -> None:
     before = operator.settings()["honeydue:release"]
-    operator.rehearsal("behave", "api", "ok", "63")
+    operator.behave("api", "ok", "63")
     operator.must(*OPS, "deploy", "--yes")
     operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
     assert "manual change to api" in operator.run(*OPS, "rollback", "--yes").text
@@ -137,8 +137,7 @@ def test_pulumi_up_reverts_the_settings_of_a_killed_deploy(operator: Operator) -
 @pytest.mark.parametrize("then", ["deploy", "killed rollback"])
 def test_a_killed_deploy_can_be_resumed_or_rolled_back(operator: Operator, then: str) -> None:
     old = operator.settings()["honeydue:release"]
-    output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
-    (new,) = re.findall("commit (\\w+)", output)
+    new = operator.behave("api", "ok", str(100 + len(then)))
     operator.kill_at("api: canary:", *OPS, "deploy", "--yes")
     status = operator.run(*OPS, "status").text
     assert f"the release of {new}: unfinished" in status

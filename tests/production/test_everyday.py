@@ -111,7 +111,7 @@ def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
     ) as process:
         try:
             assert any("begun" in line for line in process.stdout or ())
-            operator.rehearsal("behave", "admin", "ok", "63")
+            operator.behave("admin", "ok", "63")
             output_of(operator, *DEPLOY)
             pod = runs(operator)[0]
             assert f"in progress  the pod {pod}" in re.sub(
@@ -167,7 +167,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
     """Run the commands outside the repository wherever the page allows it."""
     (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
     ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
-    operator.rehearsal("behave", "admin", "ok", "11")  # a commit to deploy and roll back
+    operator.behave("admin", "ok", "11")  # a commit to deploy and roll back
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
     for line in (line for line in LINES if line not in SERVICE_LINES):
         folder = tmp_path if line.startswith("ops") else operator.checkout
@@ -198,7 +198,7 @@ def merged(old: Any, new: Any) -> Any:
 def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     settings = file.read_text()
-    operator.rehearsal("behave", "admin", "ok", "12")  # Earlier tests rolled back the last commit.
+    operator.behave("admin", "ok", "12")  # Earlier tests rolled back the last commit.
     operator.must("git", "init", "--quiet", "../web")
     commit_web(operator, "first")
     for name, value in (("SMS_KEY", "a-key"), ("NPM_TOKEN", "a-token"), ("ADMIN_USERS", USERS)):

@@ -77,7 +77,7 @@ def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: 
 
 def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Operator) -> None:
     good = operator.settings()["honeydue:release"]
-    operator.rehearsal("behave", "admin", "ok", "1")
+    operator.behave("admin", "ok", "1")
     output_of(operator, *DEPLOY)
     output_of(operator, *ROLLBACK)
     operator.must(*SET, "honeydue:database.directHost", "direct.honeydue.test")

@@ -54,9 +54,9 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
 ) -> None:
     before = operator.settings()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
-    operator.rehearsal("behave", "api", "crashes")
+    operator.behave("api", "crashes")
     result = operator.run(*OPS, "deploy", "--yes")
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     print(result.text)
     assert result.code == 3
     assert len(result.text.splitlines()) <= 36, "it fits on a screen"

@@ -90,7 +90,7 @@ def test_status_a_variable_change_and_a_rollback_need_no_vendor(
 def test_a_change_that_needs_a_vendor_is_rejected_but_allows_a_rollback(operator: Operator) -> None:
     file = operator.checkout / "Pulumi.rehearsal.yaml"
     before = file.read_text()
-    operator.rehearsal("behave", "admin", "ok", "61")
+    operator.behave("admin", "ok", "61")
     operator.must(*OPS, "deploy", "--yes")
     deployed = file.read_text()
     of_hetzner = ("honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
@@ -110,10 +110,10 @@ def test_a_change_that_needs_a_vendor_is_rejected_but_allows_a_rollback(operator
 
 
 def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
-    operator.rehearsal("behave", "api", "crashes")
+    operator.behave("api", "crashes")
     with unreachable(operator, *FAKES, "the bucket") as shell:
         result = operator.run(*OPS, "deploy", "--yes", **shell)
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     assert result.code == 3, result.text
     assert operator.changes() == {}
 

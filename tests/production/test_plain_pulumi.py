@@ -60,8 +60,7 @@ def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
 
 
 def set_commit(operator: Operator, *behaviour: str) -> None:
-    (commit,) = re.findall(r"at commit (\w+)", operator.rehearsal("behave", *behaviour).out)
-    operator.must("pulumi", "config", "set", "honeydue:release", commit)
+    operator.must("pulumi", "config", "set", "honeydue:release", operator.behave(*behaviour))
 
 
 def fails(operator: Operator) -> str:
@@ -77,7 +76,7 @@ def fails(operator: Operator) -> str:
 def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migrating(
     operator: Operator,
 ) -> None:
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     (command,) = re.findall(
         "To release the checked-out commit: (.*)", output_of(operator, *PREVIEW)
     )

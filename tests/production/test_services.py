@@ -125,7 +125,7 @@ def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator)
 
 def test_a_failed_migration_changes_no_deployment_and_is_tried_again(operator: Operator) -> None:
     pods = templates(operator)
-    operator.rehearsal("behave", "api", "job-fails")
+    operator.behave("api", "job-fails")
     for _ in range(2):
         assert '| ERROR: relation "reminders"' in output_of(operator, *DEPLOY, code=3)
         assert templates(operator) == pods
@@ -136,7 +136,7 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     operator: Operator,
 ) -> None:
     good = operator.settings()["honeydue:release"]
-    operator.rehearsal("behave", "api", "slow", "40")
+    operator.behave("api", "slow", "40")
     operator.kill_at("preDeploy of api is running |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
     rolled_back = output_of(operator, *ROLLBACK, good)
@@ -147,7 +147,7 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
 
 def test_another_repository_is_released_and_rolled_back(operator: Operator) -> None:
     first = templates(operator)
-    operator.rehearsal("behave", "api", "ok")
+    operator.behave("api", "ok")
     commit_web(operator, "second")
     output_of(operator, *DEPLOY, "--service", "web")
     assert [name for name, pod in templates(operator).items() if pod != first[name]] == ["web"]

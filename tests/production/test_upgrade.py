@@ -88,7 +88,7 @@ def test_an_upgrade_records_the_running_release_without_replacing_building_or_mi
         assert operator.changes() == {}
 
         pods = templates(operator)
-        operator.rehearsal("behave", "api", "ok")
+        operator.behave("api", "ok")
         output_of(operator, *DEPLOY)
         output_of(operator, *ROLLBACK)
         assert templates(operator) == pods
@@ -106,7 +106,7 @@ def test_the_records_of_6228cac8_become_revisions_and_remain_rollback_targets(
     try:
         assert operator.rehearsal().code == 0
         first = templates(operator)
-        operator.rehearsal("behave", "api", "ok")
+        operator.behave("api", "ok")
         output_of(operator, *DEPLOY)
         before = operator.servers(), templates(operator)
         pull(operator.checkout)

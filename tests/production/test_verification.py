@@ -84,7 +84,7 @@ def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator
     assert "fatal: this commit exits after a while" in file.read_text()
     assert file.stat().st_mode & 0o077 == 0
     operator.must(*SET, "honeydue:verifySeconds", "5")
-    operator.rehearsal("behave", "worker", "ok")
+    operator.behave("worker", "ok")
 
 
 def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator) -> None:
