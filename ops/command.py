@@ -70,7 +70,8 @@ def check_this_machine(stack: Stack) -> None:
 def _require_firewall_access(stack: Stack) -> None:
     """Offer to allow this machine's IP address if the firewall blocks it.
 
-    `--yes` does not accept the offer, because the machine may be a CI runner.
+    `--yes` does not accept the offer, so that a CI runner's temporary address is never added to the
+    firewall automatically.
     """
     if not stack.outputs() or stack.is_reachable():
         return

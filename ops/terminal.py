@@ -66,7 +66,10 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def say(text: str, color: str = "") -> None:
-    """Print and flush a line. Ignore a closed terminal, so that a rollback can continue."""
+    """Print and flush a line.
+
+    Write errors are ignored, so that closing the terminal does not abort a running rollback.
+    """
     painted = paint(text, color) if color else text
     try:
         if _waits:
@@ -222,7 +225,7 @@ class Clock:
         self._printed: set[str] = set()
 
     def forget(self) -> None:
-        """Allow lines that were already printed to be printed again."""
+        """Clear the set of printed lines that `say_once` uses to skip duplicates."""
         self._printed.clear()
 
     def say_once(self, line: str, color: str = "") -> None:
@@ -240,5 +243,5 @@ def url_table(results: Iterable[UrlResult]) -> str:
 def _url_result(result: UrlResult) -> str:
     text = f"{result.status or 'no response'} after {result.seconds * 1000:.0f} ms"
     if result.by_middleware:
-        return f"{text}, from a middleware"
+        return f"{text} (expected: returned by a Traefik middleware)"
     return paint(text, "red") if result.error else text

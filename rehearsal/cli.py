@@ -151,7 +151,7 @@ def lose_command(
 
 @app.command()
 def alerts() -> None:
-    """Show the heartbeat's latest pings at the fake Healthchecks."""
+    """Show the latest health reports sent to the fake healthchecks.io."""
     for check in CHECKS.values():
         pings = FakeHealthchecks(Home.current().clouds).pings(check)
         if not pings:

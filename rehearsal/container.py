@@ -191,7 +191,10 @@ def network_options() -> list[str]:
 
 
 def readable(file: Path) -> str:
-    """Return how the user can view a file: its path, or `docker exec … cat` in the container."""
+    """Return the path or command with which the user can view `file` from the host.
+
+    If this process runs inside the container, the result is a `docker exec … cat` command.
+    """
     return f"docker exec {NAME} cat {file}" if INSTALLED.exists() else str(file)
 
 

@@ -28,8 +28,8 @@ START_SECONDS: Final = 60
 def as_postgres(*command: str) -> list[str]:
     """Wrap a command so that it does not run as root, which PostgreSQL forbids.
 
-    Under root, the command runs as `nobody` but can still open root's files. This needs only
-    capabilities that root has in an unprivileged container.
+    If the caller is root, the command runs as `nobody` and keeps CAP_DAC_OVERRIDE, so that it can
+    still open root's files. This also works in an unprivileged container.
     """
     if os.geteuid():
         return list(command)

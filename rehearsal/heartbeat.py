@@ -36,7 +36,8 @@ def install(
 ) -> None:
     """Make simulated nodes run the heartbeat (health monitoring) container as a local process.
 
-    `edge` is the port of the fake Cloudflare proxy, which also serves Healthchecks.
+    `edge` is the port of the fake Cloudflare proxy, which also serves a fake of the
+    Healthchecks.io monitoring service.
     """
 
     @cache

@@ -41,7 +41,10 @@ _HARMLESS: Final = (
 
 
 def read(stack: str) -> Section:
-    """Load a stack's settings file, preserving its formatting. Raises RehearsalError."""
+    """Load a stack's settings file, preserving its formatting.
+
+    Raises RehearsalError if the file is missing or is not valid YAML.
+    """
     file = REPOSITORY / f"Pulumi.{stack}.yaml"
     try:
         document: Section = _yaml().load(file)
@@ -156,7 +159,9 @@ class Copy:
         _section(config, "honeydue:dns").setdefault("suffix", suffix)
         _section(config, "honeydue:dns")["zoneId"] = self._sample["honeydue:dns"]["zoneId"]
         self.replaced["Accounts"] = "Hetzner, Cloudflare, the registry, your IP and SSH key"
-        self.untried["Your vendors"] = "their tokens, limits and data, and each port in `egress`"
+        self.untried["Your vendors"] = (
+            "your real tokens, quotas and data, and whether `egress` allows the ports you need"
+        )
 
     @property
     def _has_the_preset(self) -> bool:
@@ -317,7 +322,11 @@ def _named_secrets(service: Section, extended: Section) -> dict[str, str]:
 
 
 def _dummy_secret(name: str, kind: str) -> str:
-    """Return a deterministic dummy secret. HTTP auth uses `rehearsal` as user and password."""
+    """Return a deterministic dummy value for the secret `name`.
+
+    If `kind` is `basicAuth` or `digestAuth` (Traefik middlewares), the value is a password file
+    entry whose username and password are both `rehearsal`.
+    """
     if kind == "basicAuth":
         return f"rehearsal:{{SHA}}{base64.b64encode(hashlib.sha1(b'rehearsal').digest()).decode()}"
     if kind == "digestAuth":

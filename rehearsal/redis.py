@@ -37,8 +37,8 @@ DNS_SECONDS: Final = 5
 class RedisPods:
     """Runs each Redis pod as a local process with its own loopback address.
 
-    Addresses come from the upper part of 127.<block>.0.0/16, because simulated nodes use the lower
-    part.
+    Addresses come from the upper part of 127.<block>.0.0/16, this rehearsal's loopback range,
+    because simulated nodes use the lower part.
     """
 
     def __init__(self, folder: Path, block: int, datacenter: LocalDatacenter) -> None:
@@ -140,7 +140,10 @@ class RedisPods:
 
 
 def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
-    """Return a client for a ready API server in the cluster. Raises Unreachable."""
+    """Return a client for a ready API server in the cluster.
+
+    Raises Unreachable if there is none.
+    """
     for node in datacenter.nodes():
         if (
             node.layout

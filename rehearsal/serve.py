@@ -54,8 +54,9 @@ class Place:
     """The loopback addresses and ports that are assigned to one rehearsal.
 
     Simulated servers get IPs in 127.<block>.0.0/16. The fake APIs listen on consecutive ports of
-    127.0.0.1, starting at `hcloud`. Both derive from the path of the rehearsal's directory, so
-    exported environment variables stay valid after `make down` or `make reset`.
+    127.0.0.1, starting at the port `hcloud`. `block` and `hcloud` are derived from the path of the
+    rehearsal's directory, so exported environment variables stay valid after `make down` or
+    `make reset`.
     """
 
     hcloud: int  # the first port

@@ -113,7 +113,7 @@ def _browser_urls(home: Home) -> dict[str, str]:
 
 
 def _simulated(home: Home) -> dict[str, str]:
-    """Return a line about the services whose containers do not really run, if there are any."""
+    """Return {label: text} that lists the services with simulated containers, or {} if none."""
     if not images.is_on(home):
         return {"Simulated": "all services. To run their images: make reset rehearse IMAGES=1"}
     template = r"jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/name}"
@@ -222,7 +222,7 @@ def summary(changes: Sequence[Change]) -> str:
 
 
 def fill(text: str, first: str) -> str:
-    """Wrap text to 100 columns, aligned after the prefix `first`."""
+    """Prefix `text` with `first` and wrap at 100 columns, indenting later lines to match."""
     rest = " " * len(first)
     lines = textwrap.wrap(
         text, 100, initial_indent=first, subsequent_indent=rest,

@@ -40,7 +40,10 @@ class ApplicationArgs:
 
 
 class Application(pulumi.ComponentResource):
-    """The application's resources. Policies, Redis and configuration precede the workloads."""
+    """The application's Kubernetes resources.
+
+    The policies, Redis and the configuration are created before the workloads.
+    """
 
     namespace: pulumi.Output[str]
     """The namespace's name. Resources that use this output depend on the namespace."""
@@ -120,7 +123,10 @@ class Application(pulumi.ComponentResource):
 def _oldest_k3s(
     settings: Settings, running: pulumi.Input[Mapping[str, Node]]
 ) -> pulumi.Output[str]:
-    """Return the oldest configured or running K3s version. They differ during an upgrade."""
+    """Return the oldest K3s version among the configured one and those that the nodes run.
+
+    These versions differ during an upgrade.
+    """
 
     def oldest(nodes: Mapping[str, Node]) -> str:
         versions = [node.k3s for node in nodes.values() if node.k3s]

@@ -59,7 +59,10 @@ def run(cluster: Cluster, settings: Settings, action: str, report: Report, **var
 
 
 def back_up(cluster: Cluster, settings: Settings, purpose: str, report: Report) -> str:
-    """Take a backup and return its restic ID, or "" if the log is unreadable. Raises OpsError."""
+    """Run a backup Job and return the ID of its restic snapshot. Raises OpsError.
+
+    The ID is read from the Job's log. Return "" if the backup succeeded but no ID was found.
+    """
     found = re.search(r"\bid=(\w+)", run(cluster, settings, "backup", report, PURPOSE=purpose))
     return found[1] if found else ""
 

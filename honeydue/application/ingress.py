@@ -55,12 +55,13 @@ class IngressArgs:
 class Ingress(pulumi.ComponentResource):
     """The Ingresses, on port 443 if there is an origin certificate and on port 80 otherwise.
 
-    Middleware changes update an Ingress in place, so that the smoke test covers them.
+    Changing a route's middlewares updates its Ingress in place, so the change is already in effect
+    when the deploy's smoke test requests the public URLs.
 
     Changing the host or SSL mode creates a new Ingress, and Pulumi deletes the old one last, so
     both exist while Cloudflare switches over. The new Ingress is a separate Pulumi resource, not a
-    replacement. Pulumi deletes replaced objects by name, so reverting an interrupted replacement
-    would delete the Ingress that is in use.
+    replacement. An interrupted replacement would leave the old Ingress pending deletion. Reverting
+    the change would then reuse the old name, and Pulumi would delete the Ingress that is in use.
     """
 
     serving: pulumi.Resource
@@ -135,7 +136,8 @@ def name_of(route: Route, *, tls: bool) -> str:
 def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
     """Return the annotations that select an Ingress's middlewares and its port (443 or 80).
 
-    There is no redirect to HTTPS, because it would loop in Cloudflare's flexible mode.
+    There is no redirect to HTTPS. In `flexible` SSL mode, Cloudflare always connects to the nodes
+    over HTTP, so a redirect would loop.
     """
     names = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
     return {

@@ -68,7 +68,11 @@ def redis_service() -> core.ServiceSpecArgsDict:
 
 
 def peers_service() -> core.ServiceSpecArgsDict:
-    """Return the spec of the Service that Redis pods use to discover peers, even unready ones."""
+    """Return the spec of the Service that Redis pods use to discover each other.
+
+    During a rollout, the new pod uses it to find the old pod and copy its data. The Service also
+    lists pods that are not ready.
+    """
     return {**redis_service(), "publish_not_ready_addresses": True}
 
 

@@ -105,10 +105,10 @@ def declared_identity(name: str) -> list[str | None]:
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
-    """Return the release history number of the deploy that last changed each Deployment.
+    """Return the revision numbers of the deploys that last changed these Deployments.
 
-    These are this project's revisions, not those of Kubernetes. A Deployment that has not yet
-    replaced all of its old pods is ignored.
+    The numbers come from this project's release history, not from `kubectl rollout history`.
+    A Deployment that has not yet replaced all of its old pods is ignored.
     """
     numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
     return {int(number) for number in numbers if number.isdecimal()}
@@ -305,7 +305,7 @@ class _NewPods:
 
 
 def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
-    """Return an error that adds a pod's diagnosed problem and last log lines to `what`.
+    """Return an error with the message `what`, followed by a pod's problem and last log lines.
 
     Secret values are masked.
     """
@@ -323,7 +323,8 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
 def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
     """Raise OpsError if a singleton service still has a pod on a node that is not Ready.
 
-    The new pod waits for the old one to terminate, which a lost node never confirms.
+    A singleton never runs two pods at once, so its new pod starts only after the old one has
+    terminated. An unreachable node never confirms the termination.
     """
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
     deployment = cluster.find(Deployment, name) if lost else None

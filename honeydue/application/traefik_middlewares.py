@@ -151,7 +151,8 @@ def _spec(middleware: Middleware) -> Mapping[str, Any]:
 def options_of(middleware: Middleware) -> dict[str, Any]:
     """Return the middleware's options, identifying clients by their real IP address by default.
 
-    That is the last address in X-Forwarded-For. Traefik's default would use Cloudflare's address.
+    The client's address is the last one in X-Forwarded-For. Traefik would otherwise use the
+    connection's source address, which belongs to Cloudflare's proxy.
     """
     options = middleware.options
     if middleware.kind in ("ipAllowList", "ipWhiteList"):

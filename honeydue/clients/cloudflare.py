@@ -57,7 +57,8 @@ def node_of_record(record: Record | Mapping[str, Any]) -> str:
 def public_name(record: Record | Mapping[str, Any]) -> str:
     """Return a DNS record's public hostname, such as `api.example.com`.
 
-    If the record was renamed to stop traffic to its node (see `parked_name`), strip that prefix.
+    To stop traffic to a node, `parked_name` prefixes the hostname with the node's name. This
+    function strips that prefix, if present.
     """
     return str(dict(record)["name"]).removeprefix(f"{node_of_record(record)}.")
 
@@ -148,8 +149,9 @@ class Cloudflare:
     def missing_permissions(self) -> list[str]:
         """Return the permissions that the API token is missing, without changing anything.
 
-        Write access is tested with empty requests, which Cloudflare rejects as either forbidden or
-        invalid. They use the SDK's raw methods, because its typed ones cannot send an empty body.
+        Write access is tested with empty requests. Cloudflare rejects them as forbidden if the
+        permission is missing, and as invalid otherwise. The requests use the SDK's raw methods,
+        because its typed ones cannot send an empty body.
         """
         sdk, zone = self._sdk, f"/zones/{self._zone}"
         probes: dict[str, Callable[[], object]] = {

@@ -101,7 +101,7 @@ def _problem(node: core_v1.Node, readyz: Response | None) -> str:
 
     For a control plane node, `readyz` is the /readyz response of its own API server. The Node's
     status is not enough: Kubernetes takes 40 seconds to notice that a node is down, and never
-    notices that it has lost its vote in etcd.
+    notices that the node has stopped participating in the etcd quorum.
     """
     if readyz is not None:
         if failed := re.findall(r"^\[-\](\S+)", readyz.text, re.MULTILINE):

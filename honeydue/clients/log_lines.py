@@ -52,7 +52,7 @@ def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) ->
 
 
 def masking(cluster: Kubernetes) -> Mask:
-    """Return a function that masks the values of the cluster's Secrets and credentials in URLs."""
+    """Return a function that masks credentials in URLs and the application's Secret values."""
     values = {line for secret in cluster.all(Secret) for line in _secret_lines(secret)}
     encodings = {encoded for value in values for encoded in _encodings(value)}
     known = re.compile("|".join(map(re.escape, sorted(encodings, key=len, reverse=True))))

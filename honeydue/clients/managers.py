@@ -73,7 +73,8 @@ def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
 def message_in(body: str) -> str:
     """Return the message of an API server's error, or "" if the body has none.
 
-    The result is a single line, so that a webhook's message cannot inject a `fix:` line.
+    The message may come from an admission webhook. It is joined into one line, so that it cannot
+    forge a `fix:` line, which this project's errors use to suggest a command to the operator.
     """
     try:
         return " ".join(str(json.loads(body)["message"]).split())

@@ -91,7 +91,7 @@ async def value_of(source: pulumi.Input[Any]) -> Any:
 
 
 def hide_abandoned_program() -> None:
-    """Suppress the tracebacks of a program that Pulumi has abandoned, which bury the real error.
+    """Suppress the tracebacks that obscure the real error when Pulumi stops this program early.
 
     After a failed step, the CLI may send SIGINT at any moment, and the Automation API stops
     waiting for the program. Both leave unfinished coroutines in the SDK's `pulumi/runtime/`.

@@ -120,7 +120,10 @@ def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:
 
 
 class _Transport(httpx.HTTPTransport):
-    """Connects over IPv4, because Cloudflare Access allows this machine by its IPv4 address."""
+    """An HTTP transport that connects only over IPv4.
+
+    This machine bypasses the Cloudflare Access login because its IPv4 address is on an allowlist.
+    """
 
     def __init__(self) -> None:
         self._edge, _, ca_file = os.environ.get("HONEYDUE_EDGE", "").partition(",")
@@ -138,7 +141,7 @@ class _Transport(httpx.HTTPTransport):
         return super().handle_request(request)
 
     def _send_to(self, url: httpx.URL, request: httpx.Request) -> httpx.Response:
-        """Connect to another address, and still verify the certificate of the request's host."""
+        """Send the request to `url`, but verify the certificate against the original hostname."""
         options = {**request.extensions, "sni_hostname": request.url.host}
         redirected = httpx.Request("GET", url, headers=request.headers, extensions=options)
         return super().handle_request(redirected)

@@ -84,7 +84,10 @@ def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value
 def before_creating(
     resource: pulumi.CustomResource, setting: str, check: Callable[[], str | Leftover]
 ) -> None:
-    """Fail the preview if it will create `resource` and `check` returns an error message."""
+    """Fail the preview if it will create `resource` and `check` returns an error message.
+
+    The check is skipped during a rollback.
+    """
 
     async def run_check() -> None:
         problem = await asyncio.to_thread(check)
@@ -104,8 +107,9 @@ def before_creating(
 def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Leftover:
     """Return the reason why the Cloudflare rate limit rule cannot be created.
 
-    Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the ruleset
-    is missing only from Pulumi's state: it exists, and is empty or named after this cluster.
+    Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the zone
+    already has a rate limit ruleset that is empty or named after this cluster. An interrupted run
+    probably created that ruleset without recording it in Pulumi's state.
     """
     disable = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))

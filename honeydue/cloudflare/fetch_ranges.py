@@ -66,7 +66,7 @@ def checked(live: Sequence[str]) -> list[str]:
     """Validate the ranges and return them sorted, so that their order never causes a diff.
 
     Raise UnusableRangesError if an entry is not a public network of plausible size, if there are
-    too many entries, or if more than half of the pinned ranges are missing.
+    too many entries, or if more than half of the known ranges, listed in `PINNED`, are missing.
     """
     networks = set()
     for text in live:

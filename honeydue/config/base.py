@@ -38,8 +38,9 @@ _CAUSES: Final = {
 class Advice(str):
     """Instructions for fixing a validation error.
 
-    A plain string as a fix becomes the value in a `pulumi config set` command. An `Advice` is
-    printed as it is, with `{stack}` replaced by the stack name.
+    An error can include a suggested fix. If the fix is a plain string, it is shown as the value in
+    a `pulumi config set` command. If it is an `Advice`, its text is printed instead of that
+    command, with `{stack}` replaced by the stack name.
     """
 
 
@@ -85,14 +86,20 @@ def text(pattern: str, expected: str) -> Matches:
 
 
 def as_text(value: object) -> object:
-    """Convert integers and booleans back to strings: `pulumi config set --path` parses both."""
+    """Convert an integer or boolean back to a string.
+
+    `pulumi config set --path` stores values such as `587` and `true` as integers and booleans.
+    """
     if isinstance(value, bool):
         return str(value).lower()
     return str(value) if isinstance(value, int) else value
 
 
 def _true_or_false(value: object) -> object:
-    """Parse the strings `true` and `false`. Pydantic's own conversion also accepts `no` and `0`."""
+    """Convert only the strings `true` and `false` to booleans.
+
+    Pydantic's own conversion is too lenient: it also accepts values such as `no` and `0`.
+    """
     return {"true": True, "false": False}.get(str(value), value)
 
 
@@ -105,7 +112,7 @@ MAY_BE_OFF: Final = BeforeValidator(lambda value: None if is_off(value) else val
 
 
 def _commit(value: object) -> object:
-    """Convert an all-digit commit, which Pulumi stores as a number, back to a string."""
+    """Convert an all-digit commit hash, which Pulumi stores as a number, back to a string."""
     return str(value) if type(value) is int and value >= 1_000_000 else value
 
 

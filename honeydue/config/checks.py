@@ -30,7 +30,8 @@ def variable_errors(
 ) -> list[Error]:
     """Validate the variables in `honeydue:environment` or `honeydue:secrets`.
 
-    `inherited` holds the hashes of values imported from a previous cluster, which are exempt.
+    Variables that `ops init` imported from a previous cluster are exempt from validation until
+    they change. `inherited` holds their hashes.
     """
     errors = [*variables.errors(values, declared)]
     if preset.is_honeydue(declared):
@@ -125,7 +126,10 @@ def _own_database_host(service: Service) -> Iterator[Error]:
         names.add(preset.DATABASE["host"][1])
     overridden = service.pre_deploy.environment if service.pre_deploy else {}
     for name in sorted(names & overridden.keys()):
-        cause = "will not be updated if you switch databases. Use honeydue:database.directHost"
+        cause = (
+            "overrides the database address, so if you switch databases, migrations will still run "
+            "against the old one. To bypass a connection pooler, set honeydue:database.directHost"
+        )
         yield ("services", service.service_name, "preDeploy", "environment", name), cause, REMOVE
 
 

@@ -117,7 +117,7 @@ class ClusterSettings(Section):
 
     @property
     def bootstrap_node(self) -> NodeSettings:
-        """The first manager. It initializes a new cluster if it finds no existing one to join."""
+        """The first control plane node. It initializes a new cluster if it finds none to join."""
         return self.managers[0]
 
     def private_ip(self, node: NodeSettings) -> IPv4Address:

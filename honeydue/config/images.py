@@ -19,7 +19,8 @@ UserName = Annotated[str, text(r"[^\s:]+", "a registry user name")]
 class RegistryAuth(Section):
     """The registry and its read-only credentials, used for pulls and digest lookups.
 
-    Pulumi's Docker provider also reads this setting, which dictates its key and format.
+    Pulumi's Docker provider also reads this setting, so it must have the config key and format
+    that the provider expects.
     """
 
     address: Annotated[str, AfterValidator(validators.registry)]

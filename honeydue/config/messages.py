@@ -54,7 +54,8 @@ class SettingsError(Exception):
         super().__init__(stack, self.problems)
 
     def __str__(self) -> str:
-        text = f"{len(self.problems)} invalid or missing settings in stack {self.args[0]}."
+        noun = "setting" if len(self.problems) == 1 else "settings"
+        text = f"{len(self.problems)} invalid or missing {noun} in stack {self.args[0]}."
         text += " Nothing was changed.\n\n" + "\n\n".join(map(str, self.problems))
         if any("--secret" in problem.fix for problem in self.problems):
             text += "\n\nWithout a value, `pulumi config set --secret` prompts with hidden input."

@@ -19,7 +19,8 @@ def predecessors(declared: Services) -> Graph:
     """Map each service and `preDeploy` Job, in rollout order, to the ones that it must wait for.
 
     A service starts before its callers, and services that call each other start together. Within
-    those constraints, migrations run first, one at a time, followed by the primary service.
+    those constraints, migrations run first, one at a time, followed by the service that is marked
+    `primary`.
     """
     graph = _needs(declared)
     primary = [service for service in declared.values() if service.primary]

@@ -173,7 +173,7 @@ def has_pages(service: Service) -> bool:
 
 
 def database_setting(part: str, declared: Services) -> tuple[str, str]:
-    """Return the path of the setting that holds this database connection parameter."""
+    """Return the config path of the database connection parameter `part`, such as "host"."""
     return DATABASE[part] if is_honeydue(declared) else ("database", part)
 
 

@@ -27,8 +27,9 @@ class RedisSettings(Section):
 
 
 AFTER_A_DATABASE_SWITCH: Final = (
-    "A restored database reuses ids that Redis still holds, so a session or a queued task can",
-    "point to the wrong user. If this database was restored, flush Redis right after the switch.",
+    "When you switch to a database restored from a backup, flush Redis right after the switch.",
+    "Such a database reuses the IDs of rows created after the backup. Redis still holds those IDs,",
+    "so a session or a queued task could point to the wrong user.",
     "Flushing deletes all sessions, caches, and queued and scheduled tasks:",
     "  kubectl -n honeydue exec deploy/redis -- redis-cli FLUSHALL",
 )

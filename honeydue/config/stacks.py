@@ -35,6 +35,7 @@ def suffix(stack: str) -> str:
 def host(entry: str, zone: str, suffix: str) -> str:
     """Expand an entry of `hosts` to a fully qualified hostname, keeping its path.
 
+        entry     without a suffix      with the suffix `staging`
         app       app.myhoneydue.com    app-staging.myhoneydue.com
         @         myhoneydue.com        staging.myhoneydue.com
 

@@ -28,8 +28,8 @@ def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
 def fingerprint(name: object, value: object) -> str:
     """Return a hash of a variable's name and value. `value` is None for an unset variable.
 
-    `honeydue:inherited` stores these hashes to exempt the variables that were imported from a
-    previous cluster from validation.
+    `honeydue:inherited` stores the hashes of variables that were imported from a previous cluster.
+    Those variables are exempt from validation until their values change.
     """
     return content_hash({"variable": ascii((name, value))})
 

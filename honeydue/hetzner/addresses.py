@@ -84,9 +84,10 @@ class Addresses(pulumi.ComponentResource):
 
 
 def host_address(primary_ipv6: str) -> str:
-    """Return the first address in a server's /64 network, which is the one that it uses.
+    """Return a server's IPv6 address, which is the first host address in its /64 network.
 
-    Hetzner's primary IPv6 is the network (`2001:db8:1:2::`); its images configure `…::1`.
+    Hetzner reports only the network, such as `2001:db8:1:2::`. Its operating system images then
+    assign `2001:db8:1:2::1` to the server.
     """
     address = IPv6Address(primary_ipv6.partition("/")[0])
     return str(address + 1 if int(address) % 2**64 == 0 else address)

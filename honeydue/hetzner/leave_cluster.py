@@ -1,4 +1,6 @@
-"""Removes a node that is no longer configured from the cluster before Pulumi deletes its server.
+"""Takes a node out of the cluster before Pulumi deletes its server.
+
+When a node is removed from the stack config:
 
     its DNS records are deleted → its pods start on other nodes → it leaves etcd
     → its server and its addresses lose their protection, and are deleted

@@ -1,4 +1,4 @@
-"""Reads from Pulumi's state which nodes have lost their server, and if a rebuild is unfinished.
+"""Uses Pulumi's state to detect lost servers and an unfinished `ops rebuild`.
 
 Only `ops rebuild` replaces a lost server. Every other run works around it, so that the operator can
 deploy a fix while servers are sold out.

@@ -300,7 +300,7 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
 
 
 def choose_builder() -> None:
-    """Select the buildx builder: BUILDX_BUILDER if set, or else ours, created if necessary."""
+    """Select this project's buildx builder, creating it if needed, unless BUILDX_BUILDER is set."""
     if not os.environ.get("BUILDX_BUILDER"):
         try:
             buildx("inspect", BUILDER)
@@ -337,7 +337,8 @@ def export(app: str, release: str, folder: Path) -> Path:
 def write_archive(app: str, release: str, archive: Path) -> None:
     """Run `git archive` in an empty repository that borrows the checkout's objects.
 
-    That repository overrides .gitattributes, which could make git omit or modify files.
+    The commit's .gitattributes could make git omit or modify files, so the empty repository
+    overrides those attributes.
     """
     git = ("git", "-C", app, "--no-replace-objects")
     run(*git, "ls-tree", "-r", "--long", release)  # Makes a partial clone fetch the blobs.
@@ -591,9 +592,9 @@ def run_binary(
 def masked(output: str, secret: Mapping[str, str]) -> str:
     """Return the output with the secrets masked.
 
-    Each line of a secret is masked separately, because docker prefixes lines with a timestamp. So
-    is each long word, because a step may print only the token from an .npmrc. Very short lines,
-    such as `}`, reveal nothing and are kept.
+    Each line of a secret is masked separately, because docker prefixes lines with a timestamp.
+    Each long word is also masked, because a build step may print only part of a secret, such as the
+    token in an .npmrc file. Very short lines, such as `}`, reveal nothing and are kept.
     """
     values = "\n".join(secret.values())
     parts = {*re.findall(r"\S.{2,}\S", values), *re.findall(r"[\w+/-]{16,}", values)}

@@ -168,7 +168,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
     """Return the contents of /etc/rancher/k3s/config.yaml.
 
     Options that must match on all servers do not depend on `node`. `node.sh` adds drop-in files for
-    `flannel-iface` and, once a peer responds, for `server`.
+    two more options: `flannel-iface`, and `server` (the URL to join) once a manager responds.
     """
     # An agent has no control plane, and takes 275 MB (docs.k3s.io/reference/resource-profiling).
     k3s = "cpu=250m,memory=512Mi" if node.agent else "cpu=750m,memory=2048Mi"
@@ -363,7 +363,8 @@ def k3s_unit(*, agent: bool) -> str:
 
     The ExecStartPre steps have no timeout, and systemd retries them indefinitely. The `metadata`
     step blocks pods from the metadata service, which serves the secrets in user_data. On a
-    manager, the BOOTSTRAPPED command runs once K3s is ready (Type=notify).
+    manager, the BOOTSTRAPPED command runs once K3s is ready (Type=notify). It clears the flag that
+    allows the node to create a new cluster.
 
     The HTTP2_* variables make the kubelet detect a dead API server connection in 10 s instead of
     45 s, so that it reconnects before its node is marked NotReady.

@@ -37,10 +37,12 @@ AUTHORITIES: Final = (
 def join_token(server_ca: str, credentials: str) -> str:
     """Return a K3s secure token: `K10<hash>::server:<password>`, or `K10<hash>::<id>.<secret>`.
 
-    The second form is for agents. For a single self-signed certificate, the hash is the SHA-256 of
-    the file's exact bytes, including the trailing newline; only a chain is hashed by its root's DER
-    (K3s, pkg/clientaccess/token.go). The bootstrap node accepts this format too, because K3s stores
-    only the part after `::server:` (pkg/passwd/passwd.go).
+    The second form is for agents. `<hash>` is the SHA-256 of the exact PEM text of `server_ca`,
+    including the trailing newline. That is how K3s hashes a single self-signed certificate. For a
+    chain, it would hash the DER-encoded root certificate (K3s, pkg/clientaccess/token.go).
+
+    The bootstrap node, which creates the cluster, can also use the first form, because K3s stores
+    only the password from it (pkg/passwd/passwd.go).
     """
     digest = hashlib.sha256(server_ca.encode()).hexdigest()
     return f"K10{digest}::{credentials}"

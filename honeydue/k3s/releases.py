@@ -45,7 +45,8 @@ def minor(version: str) -> int:
 def check_step(running: Collection[str], wanted: str) -> None:
     """Raise NodeError unless K3s version `wanted` is compatible with the nodes' current versions.
 
-    Kubernetes supports one minor version at a time, and an older etcd cannot read newer data.
+    Kubernetes can be upgraded by only one minor version at a time. A downgrade to an earlier minor
+    version is rejected, because an older etcd cannot read newer data.
     """
     if not running:
         return

@@ -1,4 +1,4 @@
-"""Scales the CoreDNS that K3s packages to two replicas in a multi-node cluster."""
+"""Scales K3s's bundled CoreDNS to two replicas in a multi-node cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ class CoreDns(pulumi.ComponentResource):
     """A patch that adds a CoreDNS replica, so losing a node does not break DNS for a minute.
 
     K3s reapplies its manifest at every start. That manifest sets no replica count, so the patch
-    survives, and it already spreads the pods across nodes.
+    survives. The manifest already spreads the pods across nodes.
     """
 
     def __init__(self, name: str, nodes: int, opts: pulumi.ResourceOptions | None = None) -> None:

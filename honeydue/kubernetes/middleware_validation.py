@@ -73,7 +73,7 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
             logs[pod] = cluster.log(pod, SYSTEM, sinceSeconds=seconds)
         pending = [pod for pod in pods if f"{trial}-{len(names)}-" not in logs[pod]]
         return (
-            [f"{pod} has not loaded them" for pod in pending]
+            [f"{pod} has not loaded the new middlewares yet" for pod in pending]
             if pods
             else ["no Traefik pod is ready"]
         )

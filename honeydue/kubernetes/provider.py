@@ -26,9 +26,10 @@ def connect(
     """Create the Kubernetes provider.
 
     `kubeconfig` is the file's content. It must be known during a preview, or Pulumi shows every
-    object as possibly changed, so it does not depend on the servers. The provider waits for them
-    through `ready` instead, because it checks only once, when it is configured, whether the cluster
-    is reachable.
+    object as possibly changed, so it must not depend on the servers.
+
+    `ready` lists the resources that the provider waits for. The cluster must be running first,
+    because the provider checks that it is reachable only once, when Pulumi configures the provider.
 
     `cluster_identifier` (`<cluster>-<stack>`) must never change. It lets a new kubeconfig update
     the provider in place. Without it, Pulumi would replace every object in the cluster.

@@ -1,4 +1,4 @@
-"""Configures the Traefik that K3s packages to listen on ports 80 and 443 of every node."""
+"""Configures K3s's bundled Traefik to listen on ports 80 and 443 of every node."""
 
 from __future__ import annotations
 
@@ -101,9 +101,10 @@ class Traefik(pulumi.ComponentResource):
         self.register_outputs({})
 
     def _grant_read_access(self, name: str, args: TraefikArgs) -> list[pulumi.Resource]:
-        """Allow Traefik to read Services, middlewares, Ingresses and their certificates.
+        """Allow Traefik to read its routing configuration in the application's namespace.
 
-        RBAC cannot limit this watch to some Secrets, so Traefik can read all in the namespace.
+        Traefik watches Secrets to load the certificates. RBAC cannot limit that watch to specific
+        Secrets, so Traefik can read every Secret in the namespace.
         """
         metadata: ObjectMetaArgsDict = {"name": "traefik", "namespace": args.namespace.namespace}
         options = pulumi.ResourceOptions(parent=self, deleted_with=args.namespace.resource)

@@ -130,7 +130,8 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
 def _without_queries(k3s: str) -> str:
     """Return the argument that keeps query strings, which may hold tokens, out of the access log.
 
-    Traefik before 3.7.3 fails to start with the newer argument, and can only drop the entire path.
+    Traefik before 3.7.3 fails to start with the `queryparameters` option. For those versions, the
+    argument omits the entire request path from the log instead.
     """
     _, minor, patch, *_ = numbers(k3s)
     if minor >= 34 and patch >= versions.TRAEFIK_DROPS_QUERIES_SINCE.get(f"v1.{minor}", 0):

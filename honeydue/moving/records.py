@@ -1,4 +1,6 @@
-"""Switches traffic between the old cluster and this one by renaming DNS records, never deleting.
+"""Switches traffic between the old cluster and this one by renaming DNS records.
+
+Switching never deletes a record.
 
 traffic is on    our records       the old cluster's
 old              standby-api.…     api.…

@@ -153,8 +153,8 @@ def command(to: str | None) -> str:
 def _outdated(actual: str, to: str | None) -> OpsError:
     return OpsError(
         f"honeydue:move is not up to date: {actual}. Nothing was changed",
-        f"git pull; if `ops move` was killed, or its config change was never committed: "
-        f"{command(to)}",
+        "run `git pull` to get the latest stack file. If `ops move` was killed, or its change to "
+        f"that file was never committed, run: {command(to)}",
     )
 
 

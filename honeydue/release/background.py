@@ -1,4 +1,4 @@
-"""Runs the steps of a release between Pulumi's resources, and stops them all when one fails."""
+"""Runs release steps alongside Pulumi's resource operations, and stops all steps if one fails."""
 
 from __future__ import annotations
 

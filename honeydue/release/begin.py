@@ -77,7 +77,7 @@ def read_plan() -> Plan:
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
-    """Make the commands that messages suggest specify this stack, unless it is the default stack.
+    """Include this stack's name in suggested commands, unless it is the default stack.
 
     After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
     """

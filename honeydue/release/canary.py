@@ -40,8 +40,9 @@ def run(
 ) -> None:
     """Pause the rollout at one new pod, and resume it if that pod is no worse than the old ones.
 
-    `period` is in seconds. `check` is called regularly, and may raise. After an error the rollout
-    stays paused, and the caller must `abort` it.
+    `period` is the planned observation time in seconds. `check` is called regularly, and can raise
+    an exception to stop the canary. After an error the rollout stays paused, and the caller must
+    `abort` it.
     """
     spec = filled(cluster.get(Deployment, name).spec)
     rollout.wait(cluster, name, report, check, until=_has_a_new_pod)

@@ -131,7 +131,7 @@ class Drift:
 
     def __str__(self) -> str:
         if not self.live:
-            return "it is missing in the cluster"
+            return "it is missing from the cluster"
         if not self.manifest:
             return "an unfinished run left it behind"
         if self.replicas is not None:

@@ -62,9 +62,10 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
 
 
 def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the names of the application's active (not suspended) CronJobs, twice.
+    """Return two sets of CronJob names: the active ones, and those that must stop if renamed.
 
-    The pair mirrors `_singletons`: the workloads that run, and those that a rename must stop.
+    The sets are equal, because any active (not suspended) CronJob would otherwise run under both
+    names. Both are returned so that the result has the same form as that of `_singletons`.
     """
     live = cluster.all(CronJob, labels=_OURS)
     running = {name_of(item) for item in live if not filled(item.spec).suspend}

@@ -40,8 +40,8 @@ def replaced_ingresses(
     """Return the names of obsolete Ingresses that could take requests from the current ones.
 
     An Ingress is obsolete if it is in Pulumi's `state` but no longer `declared`. Ingresses for a
-    removed host or a previous TLS mode are not returned, because Cloudflare sends traffic to them
-    until its own settings are updated.
+    removed host or for the previous Cloudflare SSL mode are not returned. They are still needed
+    until Cloudflare's DNS records and SSL mode have been updated.
     """
     ingresses = [entry["outputs"] for entry in state if entry["type"].endswith(":Ingress")]
     return [

@@ -43,7 +43,8 @@ class Exposure(Stored):
 class Release(Stored):
     """Settings that are deployed together, and the values derived from them. Contains secrets.
 
-    Derived values are stored so that old settings need not pass a newer version's validation.
+    Derived values are stored because recomputing them would require validating the old settings,
+    which a newer version of this program might reject.
     """
 
     settings: dict[str, Any] = Field(repr=False)

@@ -91,8 +91,9 @@ class Resources:
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
     """Return True if this Pulumi run must skip updating a Kubernetes object that has drifted.
 
-    A run that leaves drift in place skips drifted workloads and deleted objects. A run that
-    reverts drift skips nothing, but its preview skips deleted objects, which do not exist yet.
+    A run that leaves drift in place skips drifted workloads and manually deleted objects. A run
+    that reverts drift recreates the deleted objects first, so it skips nothing. A preview cannot
+    recreate them, so it still skips them.
     """
     # Pulumi's provider cannot update a missing object, but it can replace an immutable one.
     is_missing = not drift.live and not drift.manifest.get("immutable")

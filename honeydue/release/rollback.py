@@ -149,7 +149,7 @@ def _restore_advice(history: History, target: Revision, migrated: Revision) -> I
         yield f"or restore a backup from before the migration of {migrated}: {command}"
         return
     time = migrated.time[:16].replace("T", " ")
-    yield f"or restore the backup before {migrated}, which loses all writes since {time} UTC:"
+    yield f"or restore the backup taken before {migrated}, losing all writes since {time} UTC:"
     # Reset the images in the config first. Otherwise the deploy that switches to the restored
     # database would migrate it again.
     old = history.release_of(target).settings

@@ -85,7 +85,8 @@ class ReleaseRun:
     def _failing_urls(self) -> list[str]:
         """Return the URLs that are already failing.
 
-        New hosts are skipped, because a DNS resolver would cache the negative response.
+        Hosts that this deploy adds are skipped, because they may have no DNS record yet. A resolver
+        would cache the failed lookup, which could make the smoke test fail later.
         """
         services = self._plan.deployed_services or self._plan.settings.services
         return smoke_test.failing_urls(services, self._hosts - self._new_hosts)

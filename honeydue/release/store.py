@@ -122,8 +122,9 @@ class Store(pulumi.ComponentResource):
             pulumi.Stash(name, input=_encrypted(self._stored.get(name, _EMPTY)))
 
     async def save(self, checkpoint: Checkpoint, history: History) -> bool:
-        """Write the recent history to the Stash named `checkpoint`, and wait until it is saved.
+        """Write the release history to the Stash named `checkpoint`, and wait until it is saved.
 
+        Entries that an earlier run stored with `archive` are omitted unless they have changed.
         Return False if Pulumi skipped that Stash because of `--target` or `--exclude`.
         """
         part = self._encode(history, _merged(History(), self._stored.get("history", _EMPTY)))

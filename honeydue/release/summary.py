@@ -46,7 +46,7 @@ def summarize(plan: Plan) -> list[Line]:
     """
     lines: list[Line] = []
     if not plan.history.current:
-        lines.append((Label.RELEASE, f"{plan.release.commit or 'this'} will be the first release"))
+        lines.append((Label.RELEASE, f"{plan.release.commit or 'new'} (the first deploy)"))
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
     lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
@@ -131,7 +131,7 @@ def _verification(plan: Plan) -> Iterator[Line]:
         )
         yield Label.VERIFY, f"new pods will be observed for {plan.verify_seconds} s{canary}"
     elif plan.affects_the_schema and plan.verify_seconds:
-        yield Label.VERIFY, f"errors will be observed for {plan.verify_seconds} s"
+        yield Label.VERIFY, f"error rates will be monitored for {plan.verify_seconds} s"
     elif plan.restarts:
         yield Label.VERIFY, "skipped"
 

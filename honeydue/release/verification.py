@@ -158,7 +158,7 @@ class Verification:
             return "Verification was skipped" if self._plan.deploys else ""
         self._choose_services()
         if not self._observations:
-            return "No service started new pods, so no observation period was needed"
+            return "No new pods were started, so there were none to monitor"
         while (left := self._seconds_left()) > 0:
             names = ", ".join(self._observations)
             report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")
@@ -238,7 +238,10 @@ class Verification:
     # After a failure
 
     def save_evidence(self, reason: str) -> Path | None:
-        """Save the logs and events of the changed workloads, once. Return the file."""
+        """Save the logs and events of the changed workloads to a file, and return its path.
+
+        If a file was already saved during this deploy, return that file's path instead.
+        """
         self._evidence = self._evidence or self._save({*self._changed}, reason)
         return self._evidence
 

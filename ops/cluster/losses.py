@@ -62,14 +62,15 @@ class Losses:
     def __str__(self) -> str:
         if self.keys_missing:
             return (
-                f"Hetzner has {', '.join(self.servers) or 'no server'}, and the Pulumi state "
-                "has no cluster keys"
+                f"Hetzner has {', '.join(self.servers) or 'no servers for this stack'}, "
+                "and the Pulumi state has no cluster keys"
             )
         if self.discarded:
             return "a rebuild of the cluster is unfinished"
         parts = [f"{name} is powered off" for name in self.off]
         if self.lost:
-            parts.append(f"Hetzner no longer has the server {', '.join(self.lost)}")
+            noun = "server" if len(self.lost) == 1 else "servers"
+            parts.append(f"Hetzner no longer has the {noun} {', '.join(self.lost)}")
         if self.majority_lost and self.servers:
             parts.append("etcd has lost quorum, which needs a majority of the managers")
         return "; ".join(parts) or "no server has been deleted or powered off"

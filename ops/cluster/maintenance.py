@@ -59,8 +59,8 @@ class ForgedPlanError(OpsError):
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     """Return the unfinished maintenance plan, or None.
 
-    Raises ForgedPlanError if it is invalid, because its content is used in commands, settings and
-    Hetzner requests.
+    Raises ForgedPlanError if the plan is invalid. Someone may have tampered with its ConfigMap, and
+    `ops` uses the plan's values in commands, settings and Hetzner requests.
     """
     config_map = cluster.find(ConfigMap, PLAN, SYSTEM)
     if config_map is None:

@@ -80,7 +80,7 @@ class Maintenance:
         self._return_to_service(name, boot_id)
 
     def renew(self, name: str, _boot_id: str) -> None:
-        """Update the node's Traefik pod by draining the node, so that Kubernetes recreates it."""
+        """Update Traefik: drain the node, then delete its Traefik pod so that it is recreated."""
         self._take_out_of_service(name, permanently=False)
         self._return_to_service(name, "")
 

@@ -250,7 +250,10 @@ class OneOff:
         return pod
 
     def _terminates_soon(self) -> bool:
-        """Return whether the container exits within 20 seconds. The kubelet reports exits late."""
+        """Wait up to 20 seconds for the container to terminate, and return whether it did.
+
+        The wait is needed because the pod's status shows an exit only after a delay.
+        """
         limit = time.monotonic() + 20
         while not main_state(self._pod()).terminated and time.monotonic() < limit:
             time.sleep(_POLL_SECONDS)

@@ -164,7 +164,10 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
     ]
     if server and stack.settings.get(DIRECT_HOST):
         steps.append(f"config set --path {DIRECT_HOST} {shlex.quote(server)}")
-        print("\nIf the new server has a pooler, use its host and port in the first two commands.")
+        print(
+            "\nIf the new server has a connection pooler, use the pooler's host and port "
+            "in the first two commands below."
+        )
     print("\nNothing uses the restored database yet. To switch to it:")
     for arguments in (*steps, "up"):
         print(f"  {commands.pulumi(arguments)}")

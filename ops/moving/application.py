@@ -157,9 +157,11 @@ class OldApplication:
     def importable(self) -> dict[str, Workload]:
         """Return the old cluster's workloads that can be imported, by their new service names.
 
-        The application's main workload comes first. Built images are named after their service, so
-        a workload that runs `shop-worker` becomes the service `worker` and keeps its image name. If
-        several Jobs ran the same database migration command, only the latest is included.
+        The application's main workload comes first. If several migration Jobs use the same image
+        repository, only the latest is included.
+
+        A Deployment that runs the image `shop-worker` becomes the service `worker`. This program
+        names the images that it builds after their service, so the image's name stays the same.
         """
         wanted = [w for w in self.workloads if w.kind != "Job" and not self.skip_reason(w)]
         jobs = [w for w in self.workloads if w.kind == "Job" and not self.skip_reason(w)]
@@ -271,8 +273,9 @@ class OldApplication:
     def _address(self, service: Object, variable: str) -> re.Pattern[str]:
         """Return a pattern that matches the addresses of a Service.
 
-        A bare Service name may be a common word, so it matches only in a URL, before one of its
-        ports, or as the whole value of a host variable.
+        A bare Service name may be a common word, so it matches in only three cases: as a URL's
+        host, as `name:port` with one of the Service's ports, or as the whole value of an
+        environment variable whose name (`variable`) contains HOST, ADDR or SERVER.
         """
         name, namespace = (re.escape(service["metadata"][key]) for key in ("name", "namespace"))
         ports = "|".join(str(port["port"]) for port in service["spec"].get("ports") or ()) or "0"

@@ -29,7 +29,10 @@ def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator
         )
         yield Finding(progress.MOVE, "not up to date", "", cause, error.fix, critical=False)
     if users != worker or move.users != move.worker:
-        cause = "it is still running or was interrupted. Background tasks wait until it finishes"
+        cause = (
+            "`ops move` is still running or was interrupted. The application's background tasks "
+            "will stay queued until the move finishes"
+        )
         yield Finding(
             "`move`",
             "unfinished",
@@ -73,7 +76,7 @@ def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
         )
     if idle.redis and (tasks := idle.redis.waiting_tasks()):
         cause = (
-            f"the {idle.name} cluster runs no worker to process them ({tasks} waiting). If the "
-            "number grows, something there still enqueues tasks"
+            f"the {idle.name} cluster serves no traffic, but still has queued tasks ({tasks}). "
+            "If the number grows, something there still enqueues tasks"
         )
         yield Finding(f"the {idle.name} queue", "has tasks", "", cause, fix)

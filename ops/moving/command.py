@@ -230,7 +230,7 @@ class Mover:
             )
         self._replies |= replies
         exceptions = ", apart from accepted differences" if self._accepted else ""
-        print(f"\n{len(replies)} paths respond identically{exceptions}.")
+        print(f"\nBoth clusters respond identically{exceptions} (paths compared: {len(replies)}).")
         if unserved := sorted(
             {url.partition("/")[0] for url, reply in replies.items() if reply.status != 404}
             - {*settings.hosts}

@@ -497,7 +497,7 @@ class CoverageReport:
             for item in items:
                 namespace = item["metadata"]["namespace"]
                 if namespace != old.namespace and not namespace.startswith("kube-"):
-                    yield f"{kind} {name_of(item)}", f"is in the namespace {namespace}"
+                    yield f"{kind} {name_of(item)}", f"is in another namespace ({namespace})"
         if old.cluster.try_request(
             "GET", "/apis/helm.cattle.io/v1/namespaces/kube-system/helmchartconfigs/traefik"
         ).ok:

@@ -110,7 +110,8 @@ class ImageSources:
         stage, path = self._old.stage_of(workload) or service, self.checkout
         if not path or stage not in self._stages(path):
             question = (
-                f"The checkout that builds {repository_of(workload.image)}, such as ../{service}\n"
+                f"The path of the Git checkout that {repository_of(workload.image)} is built "
+                f"from, such as ../{service}\n"
                 "Leave empty to run the existing image without building it."
             )
             if not (path := ask(question, self._is_a_checkout)):

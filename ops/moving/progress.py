@@ -19,7 +19,7 @@ MOVE: Final = "honeydue:move"
 def of(stack: Stack) -> Move | None:
     """Return the `honeydue:move` setting, or None if it is unset or invalid.
 
-    Every preview already reports an invalid setting.
+    An invalid value is not reported here, because `pulumi preview` already reports it.
     """
     with suppress(ValidationError):
         return Move.model_validate(stack.settings.get(MOVE))

@@ -213,7 +213,10 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
 
 
 def _resolve(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
-    """Resolve a name to IP addresses, and to host names outside the zone."""
+    """Resolve a host name to IP addresses using `records`, following CNAMEs and wildcards.
+
+    A CNAME target that has no record in `records` is returned as a host name.
+    """
     wildcard = f"*.{name.partition('.')[2]}"
     own = [record for record in records if record.name == name]
     return {

@@ -123,7 +123,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
         ("In one cluster only", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
         *(
             (
-                "Before the first pod",
+                "Before new pods start",
                 f"{pre_deploy_job.service_name}: {shlex.join(pre_deploy_job.command)}",
             )
             for pre_deploy_job in pre_deploy_jobs(services)

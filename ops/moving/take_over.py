@@ -127,10 +127,11 @@ class TakeOver:
         """Return hashes of the variables and secrets imported from the old cluster.
 
         The hashes are saved as `honeydue:inherited`. Config validation skips matching values,
-        because the application already ran with them.
+        because the application already ran with them. Those in `_STILL_CHECKED` get no hash.
 
-        If the main workload's configuration was fully readable, the honeyDue preset's variables
-        that it did not set are recorded too, so that validation does not require them.
+        Validation also expects certain variables and secrets of the honeyDue application. Those
+        that the old main workload did not set are recorded as absent, so that they are not
+        required. This is done only if all of that workload's configuration could be read.
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:

@@ -121,7 +121,8 @@ class Workload:
     def _declared(self) -> dict[str, Value]:
         """Return the main container's variables, preferring the values in a running pod.
 
-        A Secret may have changed since the pod started.
+        The pod has the values that the application actually uses, whereas a Secret or ConfigMap
+        may have changed since the pod started.
         """
         declared: dict[str, Value] = {}
         for source in self.container.get("envFrom") or ():

@@ -81,7 +81,8 @@ class Backend:
     def create_stack(self) -> None:
         """Create the stack if it does not exist.
 
-        The secrets provider is explicit because Pulumi Cloud defaults to its own key.
+        This selects the passphrase secrets provider, because Pulumi Cloud would otherwise encrypt
+        the secrets with a key that it manages.
         """
         try:
             self._cli.run("stack", "init", "--no-select", "--secrets-provider", "passphrase")

@@ -34,7 +34,7 @@ class Cli:
 
     @cached_property
     def api(self) -> automation.Stack:
-        """The Automation API stack. It is created lazily, because that runs `pulumi version`."""
+        """The Automation API stack. Creating it runs `pulumi version`, so it is created lazily."""
         with explained(self.stack):
             command = _Command(version=OLDEST_CLI)
             workspace = _Workspace(work_dir=str(self.folder), pulumi_command=command)

@@ -189,7 +189,7 @@ def _failures(diagnostics: Sequence[events.DiagnosticEvent]) -> list[tuple[str, 
 
 
 def _change_in(event: events.EngineEvent) -> list[str]:
-    """Return the name of the resource that an engine event changed, as a list of zero or one.
+    """Return `[name]` if the engine event reports a change to a resource, and otherwise `[]`.
 
     A Deployment counts as changed when Pulumi starts to update it, and other resources when Pulumi
     has finished. Creating or deleting a ConfigMap, Secret or Middleware does not count, because

@@ -130,7 +130,10 @@ class StackSettings(SettingsFile):
 
     @property
     def inherited(self) -> str:
-        """Hashes of the variables that `ops init --from` imported from an existing cluster."""
+        """Hashes of the variables that `ops init --from` imported from an existing cluster.
+
+        A variable that still matches its hash is exempt from config validation.
+        """
         return self._secret(INHERITED_VALUES) if self.get(INHERITED_VALUES) else ""
 
     def database_path(self, part: str) -> str:

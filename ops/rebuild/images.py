@@ -67,9 +67,9 @@ def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
     """Set `rebuild.digests` to the digests of the needed images that the registry has.
 
-    Digests normally come from Pulumi's state or the stack file. If the state is lost, an image
-    without one is found by its commit tag, except with --build or --new-keys: anyone who can push
-    to the registry could have changed that tag.
+    Digests normally come from Pulumi's state or the stack file. If the state is lost, an image with
+    no known digest is looked up by its commit tag. The --build and --new-keys options disable this
+    lookup, because anyone who can push to the registry could have moved the tag to another image.
     """
     options = rebuild.options
     uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)

@@ -260,7 +260,7 @@ def _offer_rows(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) ->
 
 
 def validate_options(rebuild: Rebuild) -> None:
-    """Raise OpsError if the config file would reject the chosen server type or location."""
+    """Raise OpsError if the value of `--server-type` or `--location` is invalid for this stack."""
     options = rebuild.options
     cluster = rebuild.settings.cluster
     nearby = [name for name in ZONES if ZONES[name] == cluster.network_zone]

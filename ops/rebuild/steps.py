@@ -70,7 +70,8 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
         if obstacles := _check_and_show(plan):
             _protect_users_meanwhile(plan)
             raise OpsError(
-                f"the rebuild cannot start. Failed checks, with fixes above: {', '.join(obstacles)}"
+                "the rebuild cannot start, because these preflight checks failed "
+                f"(see the fixes above): {', '.join(obstacles)}"
             )
         if options.dry_run:
             say("The rebuild can proceed. Nothing was changed.", "green")
@@ -172,7 +173,8 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
 def _divert_traffic_and_claim_stack(plan: Rebuild) -> None:
     """Take failed nodes out of DNS, check that no other command is running, and update the state.
 
-    DNS comes first, so that a stale lock cannot prolong the outage.
+    DNS is changed before the locks are checked, so that a stale lock cannot prolong the outage.
+    The DNS change is then recorded in Pulumi's state.
     """
     stack = plan.stack
     if plan.knows_losses and Losses.of(stack) != plan.losses:
@@ -193,7 +195,7 @@ def _require_exclusive_access(plan: Rebuild) -> None:
     stack, force = plan.stack, plan.options.break_lock
     if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
         break_cluster_lock(stack, force=force)
-    history = stack.releases()
+    history = stack.releases()  # Still cached from when the plan was shown.
     break_pulumi_lock(stack, force=force)
     stack.backend.forget()
     if stack.releases().deployed != history.deployed:
@@ -256,7 +258,7 @@ def _power_on(stack: Stack, names: Sequence[str]) -> None:
 
 
 def _forget_what_is_replaced(plan: Rebuild) -> None:
-    """Remove the resources that the rebuild will recreate from Pulumi's state.
+    """Remove from Pulumi's state the resources that the rebuild will recreate.
 
     This happens before any server is powered off, so that no command tries to use the discarded
     cluster if the rebuild is interrupted.
@@ -282,7 +284,8 @@ def _old_addresses(plan: Rebuild) -> list[str]:
 def _release_addresses(plan: Rebuild) -> None:
     """Delete the Hetzner Primary IPs of the nodes that are moving to another location.
 
-    A primary IP cannot change location, and its replacement needs the same name.
+    A primary IP cannot change location, so Pulumi will create a new one with the same name. Names
+    must be unique, so the old IP is deleted first, or renamed if it cannot be deleted.
     """
     hetzner = plan.stack.settings.hetzner()
     for name in _old_addresses(plan):

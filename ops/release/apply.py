@@ -55,8 +55,8 @@ def decline(*, dry_run: bool) -> Outcome:
 def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
     """Hold the cluster lock during the block, so that no other `ops` command can deploy.
 
-    Raises OpsError if the release history or the cluster's drift no longer matches `seen`, the
-    state on which the operator's confirmed plan was based.
+    `seen` holds the release history and the cluster's drift at the time the plan was shown to the
+    operator. Raises OpsError if either has changed since then.
     """
     with acquire_lock(stack, title):
         seen.require_unchanged(stack)

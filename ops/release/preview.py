@@ -49,10 +49,10 @@ def _show_counts(steps: Sequence[Step]) -> None:
 
 
 def losses(steps: Sequence[Step]) -> list[Danger]:
-    """Return a warning for each cloud resource or key that Pulumi will delete or replace.
+    """Return a warning for each cloud resource or cluster key that Pulumi will delete or replace.
 
     The operator must accept these with --allow-danger. Deleted DNS records are omitted, because
-    removed hosts already get their own warning.
+    a separate check warns about host names that are removed from the config.
     """
     return [
         Danger(f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced")

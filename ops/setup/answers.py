@@ -178,8 +178,8 @@ def own_address() -> str:
 def ssh_key(stack: Stack) -> str:
     """Return the operator's public SSH key.
 
-    Hetzner rejects duplicate keys, so generate a new key pair if the operator's existing keys are
-    already registered in the Hetzner project under other names.
+    Pulumi uploads the key as `<cluster>-operator`, and Hetzner rejects duplicate keys. If all the
+    operator's keys are already in the Hetzner project under other names, generate a new key pair.
     """
     keys = stack.settings.hetzner().ssh_keys()
     cluster = stack.settings.cluster_name
@@ -196,7 +196,10 @@ def ssh_key(stack: Stack) -> str:
         new = Path.home() / ".ssh" / cluster
         options = ("-q", "-t", "ed25519", "-N", "", "-C", cluster, "-f", str(new))
         processes.run("ssh-keygen", *options, stdin="").check_returncode()
-        print(f"  Created the SSH key {new}: Hetzner already has yours, and rejects duplicates.")
+        print(
+            f"  Created the SSH key {new}, because your existing key is already in this Hetzner "
+            "project and cannot be added twice."
+        )
         return check(f"{new}.pub")
     question = "The path of your public SSH key; `ssh-keygen -t ed25519` creates one"
     return ask(question, check, "~/.ssh/id_ed25519.pub")
@@ -205,7 +208,8 @@ def ssh_key(stack: Stack) -> str:
 def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
     """Return the path of the application's checkout, relative to `folder`.
 
-    Search the sibling directories first, and prompt if none has the required build targets.
+    Search the directories next to `folder` for a Dockerfile with the target stages of `builds`.
+    Prompt for the path if none is found.
     """
 
     def check(path: str) -> str:

@@ -19,7 +19,7 @@ from ops.terminal import ask, confirmed
 
 _QUESTIONS: Final = {
     BACKUPS: "Back up your PostgreSQL database every night? This needs an S3 bucket.",
-    ALERTS: "Alert you when production is down? This needs a free account at healthchecks.io.",
+    ALERTS: "Send alerts when production is down? This needs a free account at healthchecks.io.",
 }
 _CHECKS: Final = {
     "urgent": "outages. Period: 1 minute. Grace time: 4 minutes",
@@ -30,7 +30,7 @@ _CHECKS: Final = {
 def decide(stack: Stack, path: str) -> None:
     """Ask whether to enable backups or alerts, unless their setting at `path` already exists.
 
-    Saves `false`, or an empty section that later prompts fill in.
+    For "no", save `false`. For "yes", save an empty section, which is filled in by later prompts.
     """
     if stack.settings.get(path) is None:
         answer = ask(f"{_QUESTIONS[path]} yes or no", one_of("yes", "no"))

@@ -139,7 +139,7 @@ def _shorten_hosts(copied: dict[str, Any], declared: Services, suffix: str) -> N
 
     For example, `api.example.com` becomes `api`, which a staging stack expands to
     `api-staging.example.com`. A full name would still refer to production's host. `suffix` is
-    production's counterpart of `-staging`, and is usually empty.
+    the suffix that production adds to its own short host names, and is usually empty.
     """
     dns = copied["honeydue:dns"]
     zone = dns["zone"]

@@ -28,7 +28,7 @@ _STALE: Final = timedelta(minutes=3)
 def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
     """Report whether alerts and backups are configured and deployed, and whether alerts work.
 
-    Deployed backups are not reported here: ops/vendors/backups.py checks them.
+    Once backups are deployed, ops/vendors/backups.py reports their status instead.
     """
     written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
     yield from map(Finding.of, unconfigured_warnings(written))
@@ -59,7 +59,7 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
         return
     yield Fact("alerts", "on, but not delivered" if undelivered else f"on, last active {ago(last)}")
     for severity in sorted(undelivered.keys() & {"urgent", "warning"}):
-        cause = f"Healthchecks did not accept the last {severity} ping"
+        cause = f"the last ping to the Healthchecks URL for {severity} alerts failed"
         configure = commands.pulumi(f"config set --secret --path {ALERTS}.{severity}Url")
         fix = f"{configure} && {commands.pulumi('up')}"
         yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
@@ -68,8 +68,9 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
 def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
     """Return when the heartbeat pod last checked the cluster, and its failed pings by severity.
 
-    The heartbeat pod reports each round of checks by pinging the Healthchecks service. If it has
-    not logged a round yet, return its creation time. If there is no such pod, the time is None.
+    After each round of checks, the pod pings one Healthchecks URL per alert severity, and logs the
+    pings that it could not deliver. If the pod has not logged a round yet, the returned time is its
+    creation time. If there is no such pod, the time is None.
     """
     pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
     if not (

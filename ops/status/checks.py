@@ -59,7 +59,7 @@ Line = Fact | Finding | Traffic
 def unreachable(source: str, error: OpsError, *, critical: bool = True) -> Finding:
     """Return the problem that `ops status` shows when it cannot query `source`, such as Hetzner."""
     return Finding(
-        source, "no response", "", error.what, error.fix, critical=critical, unknown=True
+        source, "could not be checked", "", error.what, error.fix, critical=critical, unknown=True
     )
 
 
@@ -355,7 +355,7 @@ def _drifted(drift: Drift) -> Finding:
     if is_deployment and is_edited:
         cause += ". If this change was meant to undo a bad release, use `ops rollback` instead"
     elif drift.is_manual:
-        cause += ". The fix below reverts this change"
+        cause += ". This was a manual change, which the fix below will revert"
         if drift.adoption:
             cause += f"; to keep it instead, run `{drift.adoption}`, then deploy a working release"
     return Finding(drift.name, _symptom(drift), "", cause, "", critical=not is_harmless)

@@ -88,11 +88,16 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
         if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
             log = cluster.log(name_of(pod), limitBytes=200_000)
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
-                cause = f"when it started {ago(started)}, {line}. A power failure can cause this"
+                cause = (
+                    f"Redis started {ago(started)} with a damaged data file: {line}. "
+                    "A power failure can cause this"
+                )
                 yield Finding("Redis", "damaged file", "", cause, fix, critical=False)
-            empty = re.search(r"(?m)^empty start: (.*)", log)
-            if empty and not _is_the_first_pod(cluster, pod):
-                cause = f"when it started {ago(started)}, {empty[1]}. Tasks and sessions were lost"
+            if re.search(r"(?m)^empty start: ", log) and not _is_the_first_pod(cluster, pod):
+                cause = (
+                    f"a new Redis pod started {ago(started)} and could not copy the data from a "
+                    "previous pod. Queued tasks and sessions were lost"
+                )
                 yield Finding("Redis", "started empty", "", cause, fix, critical=False)
 
 

@@ -39,7 +39,7 @@ TEST_LIMIT: Final = timedelta(hours=200)
 
 @dataclass(frozen=True)
 class ResticSnapshot:
-    """A restic snapshot that holds a database backup, or the result of a test restore of one.
+    """A restic snapshot that holds a database backup, or the result of a restore test.
 
     For a backup, `note` is the database size. For a restore test, it describes the rows that have
     disappeared since the previous test.

@@ -36,8 +36,9 @@ def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
 def take_out(stack: Stack, dead: Collection[str], *, others: Collection[str]) -> None:
     """Stop traffic to the `dead` nodes, without leaving DNS empty. Raises OpsError.
 
-    Any of the `others` that is out of DNS may also be dead, so they are put back only if none of
-    them receives traffic. All records change in one transaction.
+    `others` are the remaining nodes. If all of them are out of DNS, they are all put back.
+    Otherwise their records are unchanged, because a node that was taken out earlier may also be
+    down. All records change in one transaction.
     """
     records = _records_of(stack, [*dead, *others])
     remaining = [one for one in records if node_of_record(one) in others]

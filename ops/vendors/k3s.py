@@ -21,8 +21,9 @@ from ops.terminal import say
 def newest(channel: str, *known: K3s) -> K3s:
     """Return the newest K3s release for `channel`: a minor version ("v1.36") or an exact one.
 
-    The candidates are the release that K3s publishes online, the releases in `known`, and the
-    release that this project pins. If the online lookup is unreachable, only the others are used.
+    The candidates are the channel's latest release, which is looked up online, the releases in
+    `known`, and the release that this project pins. If the K3s site is unreachable, the online
+    lookup is skipped.
     """
     candidates = [
         release

@@ -42,8 +42,8 @@ def complete_state(stack: Stack) -> None:
 
     No cloud resource is changed, and it is safe to interrupt and rerun this.
 
-    If a vendor's API is unavailable, raise OpsError if Pulumi has a pending operation there or
-    plans to create resources there. Otherwise skip that vendor.
+    A vendor whose API is unavailable is normally skipped. OpsError is raised instead if Pulumi has
+    a pending operation on one of that vendor's resources, or plans to create such a resource.
     """
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack)
@@ -219,7 +219,8 @@ def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:
 def drop_dangling_dependencies(state: Exported) -> None:
     """Remove dependencies on resources that do not appear earlier in the state.
 
-    Pulumi rejects such a state. The next `pulumi up` records the dependencies again.
+    Pulumi rejects a state unless each resource is listed after its dependencies. The next
+    `pulumi up` records the dependencies again.
     """
     before: set[str] = set()
     for entry in state["resources"]:

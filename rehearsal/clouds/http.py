@@ -127,12 +127,15 @@ class Call(Request):
     effects: list[Callable[[], None]]
 
     def after(self, effect: Callable[[], None]) -> None:
-        """Schedule `effect` for after this request's changes are saved, before the response."""
+        """Schedule `effect` to run between saving the request's changes and responding."""
         self.effects.append(effect)
 
 
 class Reply(Response):
-    """A response. A `body` of None sends 204, a string plain text, and anything else JSON."""
+    """An HTTP response from a fake cloud API.
+
+    If `body` is None, the status is 204. A string is sent as plain text, and anything else as JSON.
+    """
 
     def __init__(self, body: Any = None, status: int = 200) -> None:
         is_text = isinstance(body, str)

@@ -27,7 +27,8 @@ class Machine:
 class Datacenter(Protocol):
     """Runs the simulated servers behind the fake Hetzner API.
 
-    The API calls these methods after it has stored a change to a server. They must not block.
+    The API calls these methods after it has stored a change to a server.
+    They do not wait for the server to boot.
     """
 
     def start(self, machine: Machine) -> None:

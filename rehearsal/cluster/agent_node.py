@@ -46,8 +46,8 @@ class AgentNode(K3sNode):
     def _find_manager(self) -> K3sNode:
         """Wait for a control plane node whose API server is ready, and return that node.
 
-        A new agent tries only its configured peers. Once joined, it can use any control plane node,
-        as in K3s.
+        A new agent tries only the control plane nodes listed in its configuration. After it has
+        joined the cluster, it can use any control plane node, as in K3s.
         """
         while True:
             for manager in self._managers():
@@ -61,7 +61,7 @@ class AgentNode(K3sNode):
     def _is_known_to(self, manager: K3sNode) -> bool:
         """Return whether the control plane node `manager` accepts this worker node's join token.
 
-        As in K3s, any token is accepted that the API server recognizes as a bootstrap token
+        As in K3s, the token is accepted if the API server recognizes it as a bootstrap token
         (k3s-io/k3s, pkg/server/handlers/router.go).
         """
         trust = ssl.create_default_context(cafile=str(self.disk.path(f"{boot.TLS}/server-ca.crt")))

@@ -143,7 +143,10 @@ class Api(Https):
             return None
 
     def patch(self, path: str, body: dict[str, Any]) -> None:
-        """Apply a strategic merge patch, which merges conditions and addresses by type."""
+        """Apply a strategic merge patch.
+
+        Lists such as a Node's `status.conditions` are merged by each entry's `type`, not replaced.
+        """
         self.call("PATCH", path, body, "application/strategic-merge-patch+json")
 
     def apply(self, path: str, body: dict[str, Any]) -> None:

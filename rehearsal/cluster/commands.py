@@ -160,7 +160,8 @@ def _command(
 
     As in K3s, the `extra` arguments from the node's config.yaml override the default `flags`.
 
-    The bind address comes last, so that components listen only on the node's loopback address.
+    `--bind-address` comes last and therefore overrides both. This makes the component listen only
+    on the node's loopback `address`.
     """
     arguments = [*(f"{flag}={value}" for flag, value in flags.items()), *extra]
     if address:

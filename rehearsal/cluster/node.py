@@ -246,7 +246,9 @@ class K3sNode:
     # --- the cluster ---
 
     def _enter_cluster(self) -> None:
-        """Resume, join or bootstrap the cluster, and wait until etcd is a voting member.
+        """Start this node's etcd as part of the cluster, and wait until it is a voting member.
+
+        Use the etcd data on disk if there is any. Otherwise join a peer, or create a new cluster.
 
         Raises Unreachable or Refused if a peer goes down meanwhile.
         """

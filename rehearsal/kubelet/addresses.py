@@ -16,7 +16,8 @@ class PodEndpoint:
     """Describes how the local simulation handles requests to one pod.
 
     If a local process runs the pod, `ports` maps each pod port to that process's address.
-    Otherwise the simulation responds for the pod, with the HTTP status `fake_status`.
+    Otherwise the simulation responds for the pod, with HTTP 200 for `/` and `/api/health/`, and
+    with the status `fake_status` for all other paths.
     """
 
     name: str

@@ -33,8 +33,8 @@ BEAT_SECONDS: Final = 10.0  # lease renewal interval; the node is NotReady after
 class Kubelet:
     """A simulated kubelet that runs the pods of one node.
 
-    If real containers are enabled, the node also runs a real kubelet. This one hands pods over to
-    it by labelling them, using the Kubernetes client that `admin` returns.
+    If real containers are enabled, the node also runs a real kubelet. The simulated kubelet assigns
+    a pod to the real one by labelling the pod, using the Kubernetes client that `admin` returns.
 
     `registry` returns the image registry's address, or "" if real containers are disabled.
     """

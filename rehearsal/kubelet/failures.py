@@ -16,10 +16,10 @@ KINDS: Final[Mapping[str, str]] = {
     "ok": "no fault is simulated",
     "pull-fails": "the image cannot be pulled",
     "crashes": "the container exits with code 1 soon after each start",
-    "exits": "the container becomes ready, then exits with code 1 after SECONDS",
+    "exits": "the container becomes ready, then exits with code 1 after the given delay",
     "never-ready": "the readiness probe always returns 503",
     "answers-500": "every path except the health check and the home page returns 500",
-    "slow": "the startup probe fails for SECONDS, and each Job takes that long",
+    "slow": "the startup probe fails for the given number of seconds, and each Job takes that long",
     "job-fails": "the service's Jobs, such as its migration, exit with code 1",
 }
 

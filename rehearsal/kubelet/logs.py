@@ -1,4 +1,4 @@
-"""The kubelet's containerLogs endpoint, which the API server calls for `kubectl logs`.
+"""The kubelet endpoints that the API server calls for `kubectl logs`, `exec` and `attach`.
 
 GET /containerLogs/<namespace>/<pod>/<container>?follow=true&tailLines=10&previous=true, as in
 k8s.io/kubernetes, pkg/kubelet/server/server.go.

@@ -426,7 +426,10 @@ class Pod:
         return self.folder / f"{container.spec['name']}.{attempt}.log"
 
     def _data(self, kind: str, name: str) -> dict[str, bytes]:
-        """Return the data of a ConfigMap or Secret in the pod's namespace. Raises LookupError."""
+        """Return the data of a ConfigMap or Secret in the pod's namespace.
+
+        Raises LookupError if the object does not exist.
+        """
         namespace = self.pod["metadata"]["namespace"]
         source = self._node.api.get(f"/api/v1/namespaces/{namespace}/{kind.lower()}s/{name}")
         if source is None:

@@ -120,8 +120,10 @@ def _full_name(image: str) -> str:
 class RealKubelet:
     """Runs a real kubelet and containerd for one node. `registry` is the image registry's address.
 
-    `tls` secures log requests from the API server. kube-proxy, the policy controller and CoreDNS
-    authenticate with the credentials of the Kubernetes client that `admin` returns.
+    `tls` is the server-side TLS context for requests from the API server, such as for pod logs.
+
+    kube-proxy, CoreDNS and the NetworkPolicy controller (kube-router) authenticate with the
+    credentials of the Kubernetes client that `admin` returns.
     """
 
     def __init__(

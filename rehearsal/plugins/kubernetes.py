@@ -196,7 +196,8 @@ class KubernetesProvider(Provider):
 def _with_inputs(live: Properties, inputs: Properties) -> Properties:
     """Return a resource's outputs: the live Kubernetes object, plus its inputs as `__inputs`.
 
-    The official provider does the same. `__inputs` is marked secret, because any input may be one.
+    The official provider does the same. `__inputs` is marked secret, because any input may
+    contain a secret.
     """
     return {**live, "__inputs": secret(inputs)}
 

@@ -99,7 +99,7 @@ class Resource:
         raise NotImplementedError
 
     def read(self, api: Any, step: Step) -> Properties:
-        """Return the resource's live properties. Raises NotFoundError."""
+        """Return the resource's live properties. Raises NotFoundError if it does not exist."""
         return step.outputs
 
     def update(self, api: Any, step: Step) -> Properties:

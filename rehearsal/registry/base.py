@@ -78,7 +78,9 @@ _PACKED: Final = (
 
 
 def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
-    """Return the `go` image's reference with its digest, building and pushing it if missing.
+    """Return the reference, with digest, of the base image that contains the Go toolchain.
+
+    Build and push the image if the registry `server` does not have it.
 
     `scratch` holds the temporary build context.
     """

@@ -98,7 +98,9 @@ def start(folder: Path, port: int, log: Path) -> Supervised:
 
 
 def _make_pull_token(file: Path) -> None:
-    """Insert the pull token into Gitea's database (models/auth/access_token.go).
+    """Insert the access token that nodes use to pull images into Gitea's database.
+
+    The row format is defined in Gitea's source, in models/auth/access_token.go.
 
     Gitea's CLI only generates random tokens, but Pulumi.rehearsal.yaml needs a fixed one.
     """

@@ -103,8 +103,8 @@ def pinned() -> dict[str, str]:
 def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
     """Fetch a URL with curl.
 
-    The connect timeout is long enough for slow DNS, because a tool whose site seems unreachable may
-    be compiled from source instead, which takes minutes.
+    The connect timeout is long, so that slow DNS is not mistaken for an unreachable site. If a site
+    is unreachable, the rehearsal may compile the tool from source instead, which takes minutes.
     """
     if not shutil.which("curl"):
         raise RehearsalError("curl is not installed\n  fix: sudo apt-get install curl")

@@ -64,9 +64,8 @@ class GoProgram(Part):
             self.release.fetch(self.bin)
             return
         why = "cannot be downloaded and will be" if self.release else "will be"
-        print(
-            f"{self.name} {why} built from its Go module. This takes minutes (first run only).",
-            file=sys.stderr,
+        sys.stderr.write(  # A single write, because several threads build at once.
+            f"{self.name} {why} built from its Go module. This takes minutes (first run only).\n"
         )
         options = [f"-ldflags=-s -w {self.ldflags}", f"-tags={','.join(self.tags)}"]
         self._go(

@@ -1,4 +1,4 @@
-"""Pulumi's language host for Python, for a CLI that was built from its Go module.
+"""A substitute for Pulumi's Python language host, used when the Pulumi CLI is built from source.
 
 Only official releases include the real language host. Like that host, this gRPC server runs each
 Pulumi program through the script `pulumi-language-python-exec`.

@@ -61,9 +61,11 @@ def _place(program: Path, folder: Path) -> None:
 def without_official_plugin(home: Home) -> list[str]:
     """Return the Pulumi packages, such as `hcloud`, for which a fake provider is used.
 
-    A rehearsal keeps using a fake until it is reset, because the official provider would replace
-    the fake's resources. Docker is always faked, because the official provider would query a
-    registry that is not running.
+    Once a rehearsal has used a fake provider, it keeps using it until `make reset`. Switching to
+    the official provider would replace the resources that the fake created.
+
+    The `docker` provider is always faked, because the official one would query the registry host in
+    the image's name instead of the rehearsal's local registry.
     """
     faked = {"docker", *serve.read(home).get("plugins", ())}
     return [name for name in PACKAGES if name in faked or not _plugin(home, name).exists()]

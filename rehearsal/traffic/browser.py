@@ -1,4 +1,4 @@
-"""Makes the rehearsal's hosts available to a browser, without root, a hosts file or a certificate.
+"""Serves the rehearsal's sites to a browser. Needs no root access, /etc/hosts entry or trusted CA.
 
     http://admin.localhost:PORT  ↔  https://admin.example.com
 

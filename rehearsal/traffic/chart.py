@@ -60,7 +60,10 @@ class InvalidValue(ValueError):  # noqa: N818 - named after the cause
 
 
 class _Values:
-    """Chart values that are removed as they are read, so that unknown ones remain at the end."""
+    """A copy of the Helm values that is used to detect unsupported ones.
+
+    Reading a value removes it, so any value that is left after rendering is unsupported.
+    """
 
     def __init__(self, values: Mapping[str, Any]) -> None:
         self._left = copy.deepcopy(dict(values))

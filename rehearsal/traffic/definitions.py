@@ -29,8 +29,9 @@ _TYPES: Final[dict[str, Schema]] = {
 def _object(**fields: str | Schema) -> Schema:
     """Build the OpenAPI schema of an object in a CRD.
 
-    A keyword from _TYPES lists fields of that type: `numbers="average burst"` declares two integer
-    fields. Any other keyword declares one field, and its value is that field's schema.
+    A string argument lists field names, and its keyword selects their type from _TYPES. For
+    example, `numbers="average burst"` declares the integer fields `average` and `burst`. Any other
+    argument declares a single field, as `name=schema`.
     """
     properties: Schema = {}
     for key, value in fields.items():

@@ -72,7 +72,10 @@ def _dns_records(state: State, host: str) -> list[Any]:
 
 
 def find(state: State, host: str) -> Site:
-    """Look up the host's proxy settings in the fake Cloudflare's state. Raises ErrorPage."""
+    """Look up the host's proxy settings in the fake Cloudflare's state.
+
+    Raises ErrorPage if the host has no proxied DNS record or no IPv4 origin.
+    """
     records = _dns_records(state, host)
     if not records:
         raise ErrorPage(530, f"{host} has no record", code=1016)

@@ -150,8 +150,10 @@ def listening(
 ) -> tuple[list[str], dict[int, Address]]:
     """Rewrite Traefik's arguments so that it listens on the node's loopback `address`.
 
-    Also trust `edge`, the fake Cloudflare proxy's IP, in place of a real Cloudflare range. Return
-    the new arguments and a map from each configured port to its actual address and port.
+    In Traefik's trusted IPs, also replace one real Cloudflare range with `edge`, the IP of the fake
+    Cloudflare proxy.
+
+    Return the new arguments and a map from each configured port to its actual address and port.
     """
     ports = {}
 

@@ -173,7 +173,7 @@ def test_a_check_without_a_response_is_reported_with_the_other_findings(
     status = health.read(production.stack)
     assert status.verdict == "unknown"
     screen = health.screen(status)
-    assert "the backups: no response" in screen
+    assert "the backups: could not be checked" in screen
     assert "look at its vendor's page" in screen
     assert re.search("honeydue-1 +Ready", screen)
 

@@ -108,7 +108,7 @@ def test_miniflux_starts_only_after_its_migration(
     kubectl = ("kubectl", "-n", "honeydue")
     operator.must(*kubectl, "create", "job", "now", "--from=cronjob/cleanup")
     operator.must(*kubectl, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
-    assert re.search("cleanup +succeeded", output_of(operator, *OPS, "status"))
+    assert re.search("cleanup +last succeeded", output_of(operator, *OPS, "status"))
 
 
 def use_it(operator: Operator) -> None:

@@ -118,7 +118,12 @@ def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator)
     operator.run("pulumi", "stack", "init", "rehearsal")
     assert "preDeploy" in output_of(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
     status = output_of(operator, *OPS, "status")
-    for line in ("api +4 of 4", "agent +1 of 1", "cleanup +has not", "app.honeydue.test/ +200"):
+    for line in (
+        "api +4 of 4",
+        "agent +1 of 1",
+        "cleanup +no successful",
+        "app.honeydue.test/ +200",
+    ):
         assert re.search(line, status)
     assert operator.changes() == {}
 

@@ -1,4 +1,4 @@
-"""The customers' pages, from a repository of their own. Sessions are in Redis.
+"""A sample customer-facing website that has its own git repository and stores sessions in Redis.
 
 POST /login begins a session, GET /me needs one, and /api/… is passed on to API_URL.
 """
@@ -12,7 +12,7 @@ from urllib.parse import unquote, urlsplit
 
 
 def redis(*words: str) -> bytes:
-    """The first line of its answer."""
+    """Send a command to Redis and return the first line of the response."""
     url = urlsplit(os.environ["SESSION_STORE"])
     commands = [("AUTH", unquote(url.password or "")), ("SELECT", url.path[1:] or "0"), words]
     with socket.create_connection((url.hostname, url.port or 6379)) as connection:
