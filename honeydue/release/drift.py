@@ -90,8 +90,8 @@ class Drift:
 
     @property
     def replicas(self) -> int | None:
-        """The replica count in the cluster if that is the only drifted field, otherwise None."""
-        return self.live["spec"]["replicas"] if [*self.fields] == ["spec.replicas"] else None
+        """The replica count in the cluster if that is the only reported field, otherwise None."""
+        return self.live["spec"]["replicas"] if self._reported_fields == ["spec.replicas"] else None
 
     @property
     def adoption(self) -> str:
@@ -113,21 +113,31 @@ class Drift:
 
     @property
     def is_manual(self) -> bool:
-        """True if a manual change caused this drift, rather than an interrupted deploy.
+        """True if a manual change caused this drift, rather than an interrupted deploy."""
+        return not self.live or bool(self.manual_fields)
+
+    @property
+    def manual_fields(self) -> list[str]:
+        """The drifted fields that were changed manually.
 
         Drift is assumed to be manual unless the object's `managedFields` attribute it to this
         Pulumi program. Manual edits cannot be detected directly, because removing a field with
         kubectl adds no entry to `managedFields`.
         """
         if not (self.live and self.manifest):
-            return not self.live
+            return []
         ours = [one for one in writers(self.live) if one["manager"] == CLIENT_NAME]
         patched = {f"spec.{key[2:]}" for one in ours for key in one["fieldsV1"].get("f:spec", ())}
-        fields = {*self.fields} - patched
+        fields = [field for field in self.fields if field not in patched]
         if f"object.annotations.{SPEC_HASH}" in fields and _we_wrote_last(self.live):
             # An unfinished run has applied another version, or restored one after a canary.
-            return bool(fields & {"spec.replicas", "spec.paused"})
-        return bool(fields)
+            return [field for field in fields if field in ("spec.replicas", "spec.paused")]
+        return fields
+
+    @property
+    def _reported_fields(self) -> list[str]:
+        """The manually changed fields if there are any, and otherwise all drifted fields."""
+        return self.manual_fields or [*self.fields]
 
     def __str__(self) -> str:
         if not self.live:
@@ -137,7 +147,8 @@ class Drift:
         if self.replicas is not None:
             declared = self.manifest["spec"].get("replicas")
             return f"it differs in replicas ({self.replicas} instead of {declared})"
-        fields = [field for field in self.fields if not field.startswith("object.")] or self.fields
+        reported = self._reported_fields
+        fields = [field for field in reported if not field.startswith("object.")] or reported
         names = [re.sub(r"^(spec|object)\.|template\.spec\.", "", field) for field in fields]
         more = " …" if len(names) > 3 else ""
         return sanitize(f"it differs in {', '.join(names[:3])}{more}")

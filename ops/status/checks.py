@@ -349,13 +349,13 @@ def _fix_for_drift(snapshot: Snapshot) -> str:
 
 def _drifted(drift: Drift) -> Finding:
     is_deployment = drift.kind == "Deployment" and bool(drift.live and drift.manifest)
-    is_edited = drift.is_manual and [*drift.fields] != ["spec.replicas"]
+    is_edited = drift.is_manual and drift.replicas is None
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
     cause = str(drift)
     if is_deployment and is_edited:
         cause += ". If this change was meant to undo a bad release, use `ops rollback` instead"
     elif drift.is_manual:
-        cause += ". This was a manual change, which the fix below will revert"
+        cause += ". This was a manual change, which the suggested fix will revert"
         if drift.adoption:
             cause += f"; to keep it instead, run `{drift.adoption}`, then deploy a working release"
     return Finding(drift.name, _symptom(drift), "", cause, "", critical=not is_harmless)
@@ -367,8 +367,9 @@ def _symptom(drift: Drift) -> str:
     if not drift.manifest:
         return "orphaned"
     symptoms = {"spec.replicas": "scaled manually", "spec.suspend": "job has stopped"}
-    if drift.is_manual and len(drift.fields) == 1 and drift.fields[0] in symptoms:
-        return symptoms[drift.fields[0]]
+    fields = drift.manual_fields
+    if len(fields) == 1 and fields[0] in symptoms:
+        return symptoms[fields[0]]
     return "changed manually" if drift.is_manual else "out of sync"
 
 

@@ -180,4 +180,7 @@ def test_what_an_unfinished_run_has_changed_is_not_a_manual_change(production: P
     assert [one.is_manual for one in production.drifts()] == [False, False]
     production.shell("kubectl scale deploy/api --replicas=0; kubectl set env deploy/worker A=b")
     assert [one.is_manual for one in production.drifts()] == [True, True]
+    api, worker = production.drifts()
+    assert (api.replicas, worker.replicas) == (0, None)
+    assert "minReadySeconds" not in str(api)
     production.restore()
