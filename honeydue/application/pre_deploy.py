@@ -69,7 +69,7 @@ def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
         if progress.seconds > PRE_DEPLOY_SECONDS:
             raise OpsError(
                 f"{title} is still running. {hint}",
-                "to keep waiting for the same Job, deploy again",
+                "deploy again, which waits for this Job to finish and then runs preDeploy again",
             )
         line = " | ".join([f"{title} is running", *log[-1:]])
         report(f"{line} ({hint})" if progress.seconds > HINT_SECONDS else line)
