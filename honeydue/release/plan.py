@@ -80,6 +80,11 @@ class Plan:
         return dict(sorted(found.items()))
 
     @property
+    def changes_images(self) -> bool:
+        """True if any release that may be running has different images from this one."""
+        return any(old.images != self.release.images for old in self._running)
+
+    @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""
         declared = self.settings.services.values()

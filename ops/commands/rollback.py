@@ -80,9 +80,10 @@ def rollback(
 
 def _show_plan(stack: Stack, live: Live, plan: Plan, target: Revision) -> str:
     """Print what the rollback will change, and return a title for the confirmation prompt."""
-    if plan.code_only and not plan.deploys:
+    if plan.code_only and not plan.changes_images:
         what = f"the images of {target} are already running, so --code-only would change nothing"
-        raise OpsError(what, code_only_option(stack, live, target))
+        advice = both_options if live.history.unfinished else code_only_option
+        raise OpsError(what, advice(stack, live, target))
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")
     say(indent(render(summarize(plan)), "  "))
