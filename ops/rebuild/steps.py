@@ -22,7 +22,7 @@ from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.state import ROOT
 from honeydue.clients.waiting import wait_until
 from honeydue.config import mode
-from honeydue.config.changes import IMAGES
+from honeydue.config.changes import IMAGES, RELEASE
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
@@ -108,13 +108,23 @@ def _dangers(plan: Rebuild, live: Live) -> list[Result]:
         return [Result("DANGER", OpsError(danger.text)) for danger in found]
     fix = f"to proceed anyway: {plan.command(allow_danger=True)}"
     if live.history.unfinished and not plan.uses_the_file:
-        file, command = plan.stack.settings.file.name, plan.command(from_file=True)
-        fix = f"to apply {file} instead of the deployed release: {command}\n       {fix}"
+        fix = "\n       ".join([*_from_file_advice(plan, live), fix])
     fixes = [""] * (len(found) - 1) + [fix]
     return [
         Result("DANGER", OpsError(danger.text, fix), blocks=True)
         for danger, fix in zip(found, fixes, strict=True)
     ]
+
+
+def _from_file_advice(plan: Rebuild, live: Live) -> Iterator[str]:
+    """Yield advice on keeping an unfinished deploy's settings, with or without its commit."""
+    settings, command = plan.stack.settings, plan.command(from_file=True)
+    yield f"to apply {settings.file.name} instead of the deployed release: {command}"
+    commit = settings.get(RELEASE)
+    deployed = live.history.deployed
+    if deployed and deployed.commit and deployed.commit != commit:
+        restore = commands.pulumi(f"config set {RELEASE} {deployed.commit}")
+        yield f"  that also deploys {commit}; to keep the deployed commit, first run: {restore}"
 
 
 def _confirm(plan: Rebuild) -> bool:
