@@ -389,7 +389,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         return
     if changed := planned.items() - names.items():
         cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
-        yield Finding(DNS, "changed", "", cause, commands.ops("repair"))
+        yield Finding(DNS, "changed", "", cause, _fix_for_drift(snapshot))
 
 
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:

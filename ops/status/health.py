@@ -21,6 +21,7 @@ from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
 from honeydue.errors import OpsError
+from honeydue.release.rollback import recovery
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
@@ -101,17 +102,18 @@ def _keep_root_cause_fixes(findings: Sequence[Finding], snapshot: Snapshot) -> l
 
     If a node or service is broken, the operator should fix that, not the resulting pod and URL
     errors. The advice to resume an unfinished `pulumi up` is then removed too, because resuming
-    could finish rolling out a bad release.
+    could finish rolling out a bad release. While all nodes are healthy, the advice to recover from
+    a failed release is always shown once, because that release may have caused any other problem.
     """
     effects, causes = _effects_and_causes(snapshot)
     explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
+    required = set() if explained else {recovery(snapshot.history)}
     result = []
     for finding in findings:
-        result.append(
-            replace(finding, fix="")
-            if explained and (finding.about in effects or finding.unfinished_run)
-            else finding
-        )
+        is_symptom = explained and (finding.about in effects or finding.unfinished_run)
+        keeps_fix = finding.fix in required or not is_symptom
+        result.append(finding if keeps_fix else replace(finding, fix=""))
+        required.discard(finding.fix)
         explained |= finding.critical and finding.about in causes
     return result
 

@@ -10,6 +10,9 @@ import httpx
 import pytest
 
 from tests.production.operator import NODES, OPS, STACK_FILE, Operator
+from tests.production.test_incidents import available, paste
+from tests.production.test_plain_pulumi import UP, set_commit
+from tests.production.test_services import ROLLBACK, output_of
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -48,12 +51,64 @@ def test_advice_for_lost_servers_works(operator: Operator, user: User, lost: int
     assert operator.refusal(keys) == "", "the cluster keeps its keys"
 
 
-def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) -> None:
+def power_off(operator: Operator, node: str) -> None:
     endpoint = operator.rehearsal_environment()["HCLOUD_ENDPOINT"]
-    server = f"{endpoint}/servers/{operator.servers()[NODES[1]]['id']}"
+    server = f"{endpoint}/servers/{operator.servers()[node]['id']}"
     credentials = {"Authorization": "Bearer any"}
     httpx.post(f"{server}/actions/poweroff", headers=credentials).raise_for_status()
+
+
+def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) -> None:
+    power_off(operator, NODES[1])
     follow(operator, user)
+
+
+@pytest.mark.parametrize("adviser", ["rebuild", "status"])
+def test_advice_for_a_switched_off_server_keeps_the_secret_of_a_failed_deploy(
+    operator: Operator, user: User, adviser: str
+) -> None:
+    good = operator.settings()["honeydue:release"]
+    operator.must(*SET, "--secret", "honeydue:secrets.B2_APP_KEY", typed=f"rotated-for-{adviser}")
+    set_commit(operator, "admin", "crashes")
+    operator.behave("admin", "ok")
+    output_of(operator, *UP, code=1)
+    rotated = secret_of_api(operator)
+    power_off(operator, NODES[1])
+    refusal = output_of(operator, *OPS, "rebuild", "--yes", code=4)
+    if adviser == "rebuild":
+        paste(operator, "first run: (.*)", refusal)
+        paste(operator, "ops rebuild --from-file", refusal)
+    else:
+        assert advice(operator)[0] == "ops rollback"
+        paste(operator, "ops rollback .*--code-only.*", output_of(operator, *ROLLBACK, code=1))
+        follow(operator, user)  # The node is still out of DNS.
+    user.soon(lambda: operator.run(*OPS, "status").code == 0)
+    assert operator.settings()["honeydue:release"] == good
+    assert secret_of_api(operator) == rotated
+
+
+def test_advice_for_a_release_that_cannot_be_scheduled_includes_a_rollback(
+    operator: Operator,
+) -> None:
+    operator.must(*SET, "honeydue:services.worker.cpu", "64000m")
+    operator.kill_at("Pending", *OPS, "deploy", "--yes", operator.settings()["honeydue:release"])
+    assert "ops rollback" in advice(operator)
+    refusal = output_of(operator, *ROLLBACK, "--code-only", code=1)
+    paste(operator, "ops rollback .*--allow-danger", refusal)
+    operator.must(*OPS, "status")
+
+
+def test_advice_to_keep_a_manual_scale_works_after_a_failed_canary(operator: Operator) -> None:
+    good = operator.settings()["honeydue:release"]
+    operator.behave("api", "crashes")
+    assert operator.run(*OPS, "deploy", "--yes", "--no-rollback").code
+    operator.behave("api", "ok")
+    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=4")
+    paste(operator, "to keep it instead, run `(.*)`", operator.run(*OPS, "status").text)
+    operator.must(*OPS, "deploy", good, "--yes")
+    assert available(operator, "api") == 4
+    operator.must(*SET, "honeydue:services.api.replicas", "3")
+    operator.up()
 
 
 @pytest.mark.parametrize(
