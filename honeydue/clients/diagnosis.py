@@ -388,7 +388,7 @@ def _deployment(deployment: Deployment) -> Finding | None:
         return None
     name = name_of(deployment)
     if is_in_canary(deployment):
-        cause = "a running or interrupted deploy has an unverified canary pod serving traffic"
+        cause = "an unverified canary pod is serving traffic. If a deploy is running, wait for it"
         return _default_to_rollback(Finding(name, "paused for a canary", "", cause, ""))
     cause = "its rollout is paused, so new releases will not be rolled out"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")

@@ -174,7 +174,7 @@ class BuildError(Exception):
 
     @property
     def last_error(self) -> str:
-        """The tool's final error message, without the build output that precedes it."""
+        """The output from buildx's last `ERROR:` line onward, or all of it if there is none."""
         return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 

@@ -192,7 +192,7 @@ class History(Stored):
         """
         earlier = self
         if self.revisions and self.revisions[-1].status == "pending":
-            earlier = self.failed("the run was interrupted, or a build or a provider failed")
+            earlier = self.failed("the Pulumi update ended before it could record a result")
             earlier = earlier.with_results(interrupted=True)
         return self.model_copy(update={"revisions": [*earlier.revisions, revision]})
 

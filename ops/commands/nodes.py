@@ -166,7 +166,8 @@ def run(
 ) -> bool:
     """Create or resume a maintenance plan, prompt for confirmation, and execute it."""
     if (losses := Losses.of(stack)).lost:
-        raise OpsError(str(losses), commands.ops("status"))
+        what = f"{losses}. Lost servers must be recreated before any node maintenance"
+        raise OpsError(what, commands.ops("rebuild"))
     break_cluster_lock(stack, force=break_lock)
     with acquire_lock(stack, f"nodes {command}"):
         maintenance = Maintenance(stack)

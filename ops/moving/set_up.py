@@ -120,7 +120,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
     ]
     lines = [
         ("In both clusters", ", ".join(others)),
-        ("In one cluster only", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
+        ("One cluster at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
         *(
             (
                 "Before new pods start",

@@ -187,7 +187,7 @@ def _downloads(rebuild: Rebuild) -> Iterator[OpsError]:
 # Stock
 
 
-def _stock(rebuild: Rebuild) -> Iterator[OpsError]:
+def _capacity(rebuild: Rebuild) -> Iterator[OpsError]:
     types = rebuild.stack.settings.hetzner(optional=True).server_types()
     if rebuild.to_order:
         _apply_choice(rebuild)
@@ -278,6 +278,6 @@ _CHECKS: Final[Mapping[str, Check]] = {
     "cluster": check_cluster,
     "downloads": _downloads,
     "images": images.check,
-    "stock": _stock,
+    "capacity": _capacity,
 }
 """The preflight checks by name. Their order matters: later checks use earlier ones' results."""

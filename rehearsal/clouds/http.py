@@ -151,7 +151,7 @@ class Dialect(Protocol):
 
     @property
     def REFUSALS(self) -> Mapping[str, Refusal]:  # noqa: N802 - a constant of the module
-        """The documented error responses, by name."""
+        """The real API's error responses that a test can inject, keyed by the fault's name."""
 
     def token(self, call: Call) -> str | None:
         """Return the request's API token, or None if the endpoint needs no authentication.
