@@ -126,8 +126,7 @@ class Drift:
         """
         if not (self.live and self.manifest):
             return []
-        ours = [one for one in writers(self.live) if one["manager"] == CLIENT_NAME]
-        patched = {f"spec.{key[2:]}" for one in ours for key in one["fieldsV1"].get("f:spec", ())}
+        patched = _fields_we_patched(self.live)
         fields = [field for field in self.fields if field not in patched]
         if f"object.annotations.{SPEC_HASH}" in fields and _we_wrote_last(self.live):
             # An unfinished run has applied another version, or restored one after a canary.
@@ -295,6 +294,12 @@ def is_foreign(writer: Manifest) -> bool:
     """
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
+
+
+def _fields_we_patched(live: Manifest) -> set[str]:
+    """Return the `spec` fields that this program set directly, bypassing Pulumi's provider."""
+    ours = [one for one in writers(live) if one["manager"] == CLIENT_NAME]
+    return {f"spec.{key[2:]}" for one in ours for key in one["fieldsV1"].get("f:spec", ())}
 
 
 def _we_wrote_last(live: Manifest) -> bool:
