@@ -158,7 +158,7 @@ class Verification:
             return "Verification was skipped" if self._plan.deploys else ""
         self._choose_services()
         if not self._observations:
-            return "No new pods were started, so there were none to monitor"
+            return "This revision needed no new pods, so there were none to monitor"
         while (left := self._seconds_left()) > 0:
             names = ", ".join(self._observations)
             report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")
