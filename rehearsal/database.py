@@ -61,8 +61,6 @@ class Postgres:
         first = not (self._data / "PG_VERSION").exists()
         if first:
             self._run("initdb", f"--pgdata={self._data}", "--username=postgres", "--auth=trust")
-        elif not os.geteuid():  # In a rehearsal of version 2.0, the data belongs to root.
-            os.chown(self._data, NOBODY, NOBODY)
         own = {"listen_addresses": "", "unix_socket_directories": self._folder, "fsync": "off"}
         own["port"] = DATABASE_PORT
         if self._tls:

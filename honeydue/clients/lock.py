@@ -32,7 +32,6 @@ class Operation:
     process: int
     since: datetime
     uid: str  # the UID of the lock's ConfigMap
-    has_stopped: bool = False  # version 2.0 kept the lock to record an interrupted command
 
     def __str__(self) -> str:
         return f"{self.title}, by {self.user} on {self.machine}, started {ago(self.since)}"
@@ -47,7 +46,7 @@ class Operation:
 
         A process on another machine cannot be checked, and is assumed to be running.
         """
-        return self.has_stopped or (self.is_local and not is_alive(str(self.process)))
+        return self.is_local and not is_alive(str(self.process))
 
 
 def current(cluster: Cluster) -> Operation | None:
@@ -68,7 +67,7 @@ def read_lock(config_map: ConfigMap) -> Operation:
         user = "an unknown user"
         machine = "an unknown machine"
         process = 0
-    return Operation(title, user, machine, process, since, uid_of(config_map), "stopped" in data)
+    return Operation(title, user, machine, process, since, uid_of(config_map))
 
 
 def _printable(text: str) -> str:

@@ -21,6 +21,8 @@ SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1e
 ROOT: Final = "pulumi:pulumi:Stack"
 """The type of the root resource, which holds the stack outputs."""
 PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
+_BEFORE_VERSION_3: Final = (":NetworkPolicy::policies-allow-dns", ":Stash::releases")
+"""The URN suffixes of resources that a successful upgrade to version 3.0.0 deletes."""
 
 Entry = dict[str, Any]
 """A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
@@ -61,8 +63,18 @@ def resources_now() -> list[Entry]:
 
 
 def parse(exported: str) -> dict[str, Any]:
-    """Return the `deployment` field of `pulumi stack export --show-secrets`, secrets unwrapped."""
-    return {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
+    """Return the `deployment` field of `pulumi stack export --show-secrets`, secrets unwrapped.
+
+    Raises OpsError if the state is too old for this version of the program.
+    """
+    deployment = {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
+    if any(entry["urn"].endswith(_BEFORE_VERSION_3) for entry in deployment["resources"]):
+        raise OpsError(
+            "this stack was last deployed by a version of this program that is older than 3.0.0. "
+            "Nothing was changed",
+            'upgrade it to 3.0.0 first; see "Upgrading an older stack" in CHANGELOG.md',
+        )
+    return deployment
 
 
 def _unwrap(value: dict[str, Any]) -> Any:

@@ -23,15 +23,6 @@ from honeydue.config.services import MountedFile, ServiceConfig
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
 _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
-_RETIRED: Final[Mapping[Place, str]] = {
-    ("skipPreDeploy",): "HONEYDUE_NO_MIGRATION=1 ",
-    ("dns", "retainedHosts"): "",
-}
-"""Settings that only version 2.0 of this project used.
-
-Each maps to the environment variable assignment, if any, that replaces it in the next `pulumi up`.
-"""
-_MOVED: Final[Mapping[Place, Place]] = {("database", "backups", "host"): ("database", "directHost")}
 
 
 @dataclass(frozen=True)
@@ -104,9 +95,6 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         fix = suggestion.replace("{stack}", stack)
     elif names[1:] and names[0] in _VARIABLES:
         fix = _set_variable(place, suggestion, stack)
-    elif names in _RETIRED:
-        cause = "was written by a rollback in version 2.0 of this project, and is no longer used"
-        fix = f"{_remove(place, stack)}, then: {_RETIRED[names]}{commands.pulumi('up')}"
     elif names[1:] and names[0] == "services":
         cause, fix = _explain_service_error(error, stack)
     else:
@@ -117,16 +105,12 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
 def _explain_section_error(
     error: Error, names: tuple[str, ...], known: Fields, stack: str
 ) -> tuple[str, str]:
-    """Return the cause and the fix to print for a moved, unknown or invalid setting.
+    """Return the cause and the fix to print for an unknown or invalid setting.
 
     `known` maps the paths of valid settings to their fields. `names` is the setting's key in
     `known`: a path without list indexes.
     """
     place, cause, suggestion = error
-    if moved_to := _MOVED.get(names):
-        value = f'"$(pulumi config get -s {stack} {_quoted(place)})"'
-        fix = f"{_set(moved_to, value, stack)} && {_remove(place, stack)}"
-        return f"has moved to {_key(moved_to)}", fix
     if names not in known:
         return "is unknown", _rename_or_remove(place, names, known, stack)
     if keys := _keys_in(names, known):

@@ -24,7 +24,7 @@ from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
-from honeydue.release import drift, revert, rollback, store, upgrade
+from honeydue.release import drift, revert, rollback, store
 from honeydue.release.dangers import dangers
 from honeydue.release.history import Action, History
 from honeydue.release.plan import Plan
@@ -58,17 +58,15 @@ def read_plan() -> Plan:
             f"unset {mode.COMMAND}",
         )
     no_verify = mode.is_set(mode.NO_VERIFY)
+    history = _read_history()  # First, because a stack that is too old also has invalid settings.
     if mode.is_rollback():
-        history = _read_history()
         target = rollback.choose_target(history, os.environ[mode.ROLLBACK])
         code_only = mode.is_set(mode.CODE_ONLY)
         plan = rollback.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
         return replace(plan, command=command or plan.command, no_verify=no_verify)
-    wanted = load_settings()
-    upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
-        settings=wanted,
-        history=_read_history(),
+        settings=load_settings(),
+        history=history,
         command=command,
         no_verify=no_verify,
         no_backup=mode.is_set(mode.NO_BACKUP),

@@ -114,14 +114,7 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
     names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
     passwords = tuple(f"{changes.SECRETS}.{name}" for name in names)
     for revision in plan.history.unfinished:
-        if revision.release in plan.history.releases:
-            yield from _returning_secrets(plan, revision, passwords)
-        elif plan.rollback_to and (settings := sorted({*revision.changed} - {"release"})):
-            # An earlier version of this program stored only the names of the changed settings.
-            yield Danger(
-                f"{revision} did not finish. The rollback will revert any change that it made "
-                f"to {', '.join(settings)}"
-            )
+        yield from _returning_secrets(plan, revision, passwords)
 
 
 def _returning_secrets(plan: Plan, live: Revision, paths: tuple[str, ...]) -> Iterator[Danger]:

@@ -22,7 +22,6 @@ from typing import Any, Final, Literal, get_args
 import pulumi
 
 from honeydue.clients.pulumi_internals import value_of
-from honeydue.release import upgrade
 from honeydue.release.history import History, Revision
 from honeydue.release.release import Release
 
@@ -38,11 +37,11 @@ Entries = Iterable[Mapping[str, Any]]
 def read_history(resources: Entries) -> History:
     stored = _stored(resources)
     archive = stored.get("history", _EMPTY)
-    history = History() if archive["sequence"] else upgrade.old_history(stored)
+    history = History()
     for part in _parts(stored):
         if part["sequence"] >= archive["sequence"]:
             history = _merged(history, part)
-    infrastructure = upgrade.infrastructure(json.loads(stored.get("infrastructure", "{}")))
+    infrastructure = json.loads(stored.get("infrastructure", "{}"))
     return history.model_copy(update={"infrastructure": infrastructure})
 
 

@@ -66,8 +66,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     if config_map is None:
         return None
     steps = dict(config_map.data or {})
-    # The command is stored under "verb", for compatibility with plans from version 1.0.
-    command = steps.pop("verb", "")
+    command = steps.pop("verb", "")  # its key in existing clusters
     k3s = steps.pop("k3s", "")
     action, _, node = command.partition(" ")
     is_valid = (

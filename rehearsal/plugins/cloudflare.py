@@ -5,7 +5,6 @@ deleting a setting leaves the zone unchanged, and deleting an externally removed
 until `pulumi refresh`.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -122,12 +121,3 @@ class CloudflareProvider(Provider):
 
     def __init__(self, inputs: Properties) -> None:
         self.api = CloudflareApi(inputs["apiToken"])
-
-    def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        """Handle the provider function getIpRanges, and reject all others.
-
-        Only older versions of the Pulumi program call it, when the upgrade tests deploy them.
-        """
-        if token != "cloudflare:index/getIpRanges:getIpRanges":
-            return super().invoke(token, args)
-        return dict(self.api.request("get", "/ips"))

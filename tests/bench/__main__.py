@@ -28,7 +28,6 @@ from rehearsal.registry import gitea, service
 from rehearsal.tools.binaries import PULUMI_VERSION
 from tests.production.operator import OPS, Operator
 from tests.production.test_services import templates
-from tests.production.test_upgrade import take_version_2
 from tests.production.user import User
 
 ROUNDS: Final = 3
@@ -53,7 +52,6 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | operation | baseline | ratio |
 |---|---|---|
 | a preview with nothing to change | a preview of an empty program | **{preview}** |
-| that preview | version 2.0, which has no summary or drift check | **{version_2}** |
 | that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes}** |
 | that preview with 30 services | the one with 3 | **{services}** |
 | that preview with 2,000 revisions | the one with a few | **{history}** |
@@ -85,19 +83,6 @@ def preview_against_empty(operator: Operator, folder: Path) -> float:
     empty.must("pulumi", "stack", "init", STACK)
     empty.up()
     return median(seconds(operator, *PREVIEW) / seconds(empty, *PREVIEW) for _ in range(ROUNDS))
-
-
-def preview_against_version_2(operator: Operator, folder: Path) -> float:
-    """Compare a preview with version 2.0's, alternating between two rehearsals."""
-    old = Operator.in_folder(folder)
-    take_version_2(old.checkout)
-    try:
-        assert old.rehearsal().code == 0
-        return median(
-            seconds(operator, *PREVIEW) / seconds(old, *PREVIEW) for _ in range(3 * ROUNDS)
-        )
-    finally:
-        old.rehearsal("reset")
 
 
 def long_history_against_short(operator: Operator) -> float:
@@ -200,7 +185,6 @@ def measure(operator: Operator, folder: Path) -> str:
     assert rehearsed.code == 0, rehearsed.text
     measurements: dict[str, Callable[[Operator], float]] = {
         "rollback": rollback_against_manual,
-        "version_2": partial(preview_against_version_2, folder=folder / "old"),
         "preview": partial(preview_against_empty, folder=folder / "empty"),
         "history": long_history_against_short,
         "deploy": deploy_against_manual,

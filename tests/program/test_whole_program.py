@@ -251,7 +251,7 @@ def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
 def test_an_interrupted_program_prints_no_traceback(error: str, is_shown: bool) -> None:
     script = f"""
 import runpy, unittest.mock
-with unittest.mock.patch("honeydue.release.begin.load_settings", side_effect={error}):
+with unittest.mock.patch("honeydue.release.begin.read_plan", side_effect={error}):
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]

@@ -19,7 +19,6 @@ from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
 from honeydue.release.rollback import recovery
 from honeydue.release.summary import summarize
-from honeydue.release.upgrade import old_history
 from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
 
 INFRASTRUCTURE: Final = {
@@ -54,7 +53,7 @@ def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
 
 
 def test_pod_hashes_match_those_in_existing_states() -> None:
-    """Commit 6228cac8 computed these. If they change, `git pull` looks like a new release."""
+    """Version 3.0.0 computed these. If they change, `git pull` looks like a new release."""
     assert Production().plan(FIRST).release.pods == {
         "api": "fac851b2f3",
         "admin": "33f4154ec2",
@@ -292,23 +291,6 @@ def test_a_routes_new_password_is_live_before_any_rollout() -> None:
     rotated = after(guarded).plan(edited(FIRST, {**guarded, "secrets.USERS": f"b{USERS}"}))
     plan = after(guarded).run(rotated, "fails").plan_rollback()
     assert texts(plan) == ["secrets.USERS will return to an earlier value"]
-
-
-def test_an_unfinished_attempt_of_the_previous_version_is_not_reverted_unannounced() -> None:
-    known = after({}).history
-    record = {"number": 7, "changed": [], "codeOnly": False}
-    record["release"] = known.releases[1].model_dump_json(by_alias=True)
-    attempt = {"number": 9, "changed": ["honeydue:secrets.KEY"], "codeOnly": False}
-    old = old_history(
-        {"releases": {"records": [record], "completedAttempt": 8}, "attempt": attempt}
-    )
-    plan = Production(
-        old.model_copy(update={"infrastructure": known.infrastructure})
-    ).plan_rollback()
-    assert str(plan.rollback_to) == "revision 7 (aaaaaaa)"
-    assert texts(plan) == [
-        "revision 8 did not finish. The rollback will revert any change that it made to secrets.KEY"
-    ]
 
 
 def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 import pytest
 
 from honeydue.config import checks
-from honeydue.errors import OpsError
-from honeydue.release.upgrade import require_declared_egress
 from tests.settings import sample
 from tests.settings.sample import GONE, both, config, env, with_service
 
@@ -79,17 +77,3 @@ def test_an_unreachable_service_address_gets_a_warning(
         sample.settings(with_service("admin", environment={"API": url}, calls=calls))
     )
     assert all(end in cause for end, (_, cause, _) in zip(words, warnings, strict=True))
-
-
-def test_the_upgrade_closes_no_port_without_confirmation() -> None:
-    def of_version_2(*ports: int) -> list[Any]:
-        selector = {"matchExpressions": [{"values": ["api", "api.run", "gone"]}]}
-        spec = {"podSelector": selector, "egress": [{"ports": [{"port": port} for port in ports]}]}
-        return [{"metadata": {"name": "allow-external"}, "spec": spec}]
-
-    require_declared_egress(sample.settings(), of_version_2(443, 587, 2197, 5432))
-    with pytest.raises(OpsError, match=r"api: egress: \[9200\]"):
-        require_declared_egress(sample.settings(), of_version_2(443, 9200))
-    require_declared_egress(
-        sample.settings(with_service("api", egress=[])), of_version_2(443, 9200)
-    )

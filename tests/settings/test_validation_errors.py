@@ -22,8 +22,6 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("cluster.nodes[0].servertype", "unknown", "cx33"),
     ("environment.db-host", "not a valid variable name", "db.vendor.net"),
     ("DEBUG", "true or false", "ture"),
-    ("dns.retainedHosts", "no longer used", ["old"]),
-    ("skipPreDeploy", "no longer used", "5d41402abc"),
     ("REDIS_URL", "set automatically", "redis://redis:6379"),
     ("hcloudToken", "required", GONE),
     ("dns.zoneId", "required", GONE, None),
