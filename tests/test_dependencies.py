@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parent.parent
+from rehearsal.home import REPOSITORY
+
 # The packages that requirements.txt installs. OPS adds those of ops/requirements.txt.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
 PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests", "lightkube", "httpx2"}
@@ -24,10 +25,10 @@ OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
 
 
 def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:
-    path = ROOT / part
+    path = REPOSITORY / part
     for file in sorted(path.rglob("*.py")) if path.is_dir() else [path]:
         for node in ast.walk(ast.parse(file.read_text())):
-            yield str(file.relative_to(ROOT)), node
+            yield str(file.relative_to(REPOSITORY)), node
 
 
 def imports(part: str) -> set[tuple[str, str]]:
@@ -74,13 +75,15 @@ def test_lock_files_include_every_requirement(name: str) -> None:
         own = {line.split(";")[0].lower() for line in lines if "==" in line}
         return own.union(*map(required, others))
 
-    locked = re.findall(r"(?m)^(\S+==[^\s;]+)", (ROOT / name / "requirements.lock").read_text())
-    assert required(ROOT / name / "requirements.txt") <= {*locked}
+    locked = re.findall(
+        r"(?m)^(\S+==[^\s;]+)", (REPOSITORY / name / "requirements.lock").read_text()
+    )
+    assert required(REPOSITORY / name / "requirements.txt") <= {*locked}
 
 
 def test_no_private_key_is_committed_outside_of_the_tests() -> None:
     """Search for PEM keys and base64-encoded kubeconfig keys. Dummy keys are too short to match."""
     key = re.compile(rb"PRIVATE KEY-----\s+[A-Za-z0-9+/]{64}|key-data: *LS0t")
-    names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=ROOT, text=True)
-    files = [ROOT / name for name in names.splitlines()]
+    names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=REPOSITORY, text=True)
+    files = [REPOSITORY / name for name in names.splitlines()]
     assert [file for file in files if file.is_file() and key.search(file.read_bytes())] == []

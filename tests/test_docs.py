@@ -17,16 +17,20 @@ from honeydue.config.settings import Settings
 from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app
+from rehearsal.home import REPOSITORY
 
-ROOT: Final = Path(__file__).resolve().parent.parent
 WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md", "commands.md"}
 PAGES: Final = [
-    ROOT / "README.md",
-    ROOT / "CHANGELOG.md",
-    *sorted((ROOT / ".gitea/workflows").iterdir()),
-    *sorted(page for page in (ROOT / "docs").rglob("*.md") if page.name not in WRITTEN_BY_MAKE),
+    REPOSITORY / "README.md",
+    REPOSITORY / "CHANGELOG.md",
+    *sorted((REPOSITORY / ".gitea/workflows").iterdir()),
+    *sorted(
+        page for page in (REPOSITORY / "docs").rglob("*.md") if page.name not in WRITTEN_BY_MAKE
+    ),
 ]
-EVERY: Final = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+EVERY: Final = pytest.mark.parametrize(
+    "page", PAGES, ids=lambda page: str(page.relative_to(REPOSITORY))
+)
 
 
 def code(page: Path) -> Iterator[str]:
@@ -49,7 +53,7 @@ def arguments(page: Path, program: str) -> Iterator[list[str]]:
 
 @EVERY
 def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, ROOT))
+    monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, REPOSITORY))
     for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
         if name.startswith("-") or {*words} & {*cli.HELP}:
             continue
@@ -82,7 +86,7 @@ def messages(source: Path) -> Iterator[str]:
 def test_every_command_in_a_message_exists(folder: str) -> None:
     invalid = [
         f"{source.name}: {match[0]}"
-        for source in (ROOT / folder).rglob("*.py")
+        for source in (REPOSITORY / folder).rglob("*.py")
         for message in messages(source)
         for match in re.finditer(r"(python -m )?\bops ([a-z0-9][a-z0-9-]*)", message)
         if match[1] or match[2] not in cli.COMMANDS
@@ -101,7 +105,7 @@ def test_the_rehearsal_accepts_every_documented_command(page: Path) -> None:
 
 @EVERY
 def test_make_has_every_target(page: Path) -> None:
-    targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    targets = re.findall(r"^([a-z-]+):", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
     for line in code(page):
         for target in re.findall(r"(?:^|; )make ([a-z-]+)", line):
             assert target in targets
@@ -119,12 +123,12 @@ def test_every_link_points_to_an_existing_page_and_heading(page: Path) -> None:
 
 
 def test_every_page_that_the_program_references_exists() -> None:
-    sources = [ROOT / "Makefile", *ROOT.glob("*.yaml"), *ROOT.glob("*.txt")]
+    sources = [REPOSITORY / "Makefile", *REPOSITORY.glob("*.yaml"), *REPOSITORY.glob("*.txt")]
     for folder in ("honeydue", "ops", "rehearsal", "tests"):
-        sources += (ROOT / folder).rglob("*.py")
+        sources += (REPOSITORY / folder).rglob("*.py")
     for source in sources:
         for named in re.findall(r"\bdocs/[\w/-]+\.md", source.read_text()):
-            assert (ROOT / named).exists(), f"{source.relative_to(ROOT)}: {named}"
+            assert (REPOSITORY / named).exists(), f"{source.relative_to(REPOSITORY)}: {named}"
 
 
 @EVERY
@@ -149,5 +153,5 @@ def test_the_stolen_laptop_runbook_lists_every_secret_setting() -> None:
         for place, field in fields(Settings).items()
         if is_secret(field) and place != ("inherited",)  # not a credential
     }
-    page = (ROOT / "docs/stolen-laptop.md").read_text()
+    page = (REPOSITORY / "docs/stolen-laptop.md").read_text()
     assert {*re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)} == secrets

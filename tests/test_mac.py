@@ -21,19 +21,20 @@ from honeydue.images import build
 from honeydue.images.checkout import Checkout
 from ops.pulumi.stack import Stack
 from rehearsal.container import SCRIPT
-from tests.test_docs import PAGES, ROOT, messages
+from rehearsal.home import REPOSITORY
+from tests.test_docs import PAGES, messages
 
 BLOCK: Final = re.compile(r"(?ms)^```sh\n(.*?)^```|^```.*?^```|^ {4}(\S[^\n]*\n)")
 """A code block for the shell: fenced, or a line that is indented."""
 TYPED: Final = {
-    str(page.relative_to(ROOT)): "".join(
+    str(page.relative_to(REPOSITORY)): "".join(
         "".join(block) for block in BLOCK.findall(page.read_text())
     )
     for page in PAGES
     if page.suffix == ".md"
 }
 RUN: Final = {
-    "Makefile": (ROOT / "Makefile").read_text(),
+    "Makefile": (REPOSITORY / "Makefile").read_text(),
     "the rehearsal's commands": SCRIPT,
 }
 
@@ -73,7 +74,7 @@ def test_commands_in_messages_can_be_pasted() -> None:
     violations = [
         f"{source.name}: {match[1]}"
         for folder in ("ops", "honeydue", "rehearsal")
-        for source in (ROOT / folder).rglob("*.py")
+        for source in (REPOSITORY / folder).rglob("*.py")
         for message in messages(source)
         for match in re.finditer(command, message)
         if re.search(r",( |$)| \(", match[1])
@@ -144,6 +145,6 @@ def test_grpc_does_not_interfere_with_subprocesses() -> None:
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC")}
     done = subprocess.run(
         [sys.executable, "-c", DEPLOY],
-        cwd=ROOT, env=environment, capture_output=True, text=True, check=True,
+        cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True,
     )  # fmt: skip
     assert done.stderr == ""

@@ -14,17 +14,15 @@ import re
 import runpy
 import subprocess
 from pathlib import Path
-from typing import Final
 
 import httpx
 import pytest
 import yaml
 
+from rehearsal.home import REPOSITORY
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import WORKFLOWS
 from tests.runner import Runner
-
-ROOT: Final = Path(__file__).resolve().parent.parent
 
 
 def run(command: list[str] | str, folder: Path, **variables: str) -> str:
@@ -38,7 +36,7 @@ def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
     cache.make(WORKFLOWS)
     (tmp_path / ".git").mkdir()
     for place in (".github", ".gitea"):  # actionlint looks for workflows in .github.
-        (tmp_path / place).symlink_to(ROOT / ".gitea")
+        (tmp_path / place).symlink_to(REPOSITORY / ".gitea")
     done = subprocess.run(
         [WORKFLOWS.bin / "actionlint", "-no-color"],
         cwd=tmp_path,
@@ -51,7 +49,7 @@ def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
 
 def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: Path) -> None:
     """`.ci/run` would start this test again, so a script takes its place."""
-    run(f"git clone --quiet --depth=1 file://{ROOT} checkout", tmp_path)
+    run(f"git clone --quiet --depth=1 file://{REPOSITORY} checkout", tmp_path)
     pre_deploy_job, saw = tmp_path / "checkout/.ci/run", tmp_path / "environment"
     pre_deploy_job.write_text(f"#!/bin/sh\nenv >>{saw}\n")
     machine = {"PATH": os.environ["PATH"]}
@@ -63,7 +61,7 @@ def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: P
 
 
 def test_production_secrets_reach_only_this_repositorys_runner() -> None:
-    for file in (ROOT / ".gitea/workflows").iterdir():
+    for file in (REPOSITORY / ".gitea/workflows").iterdir():
         workflow = yaml.safe_load(file.read_text())
         started = workflow[True]  # YAML parses "on" as True.
         for job in workflow["jobs"].values():
@@ -73,7 +71,7 @@ def test_production_secrets_reach_only_this_repositorys_runner() -> None:
 
 
 def test_third_party_actions_are_pinned_by_commit() -> None:
-    for file in (ROOT / ".gitea").rglob("*.yaml"):
+    for file in (REPOSITORY / ".gitea").rglob("*.yaml"):
         for action in re.findall(r"uses: (?!\./)(.*)", file.read_text()):
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name
 
@@ -84,7 +82,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     """The registry paginates its tags and requires a token."""
     for name in (".ci/update.py", "honeydue/config/versions.py"):
         (tmp_path / name).parent.mkdir(parents=True)
-        (tmp_path / name).write_text((ROOT / name).read_text())
+        (tmp_path / name).write_text((REPOSITORY / name).read_text())
 
     def registry(request: httpx.Request) -> httpx.Response:
         _, _, version = request.url.path.partition("/manifests/")
@@ -135,7 +133,7 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
     monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/some/thing")
 
     files = {
-        ".ci/update.py": (ROOT / ".ci/update.py").read_text(),
+        ".ci/update.py": (REPOSITORY / ".ci/update.py").read_text(),
         ".gitea/workflows/a.yaml": f"- uses: some/thing@{'0' * 40} # v4.4.0\n",
         ".gitea/actions/setup/pulumi.sha256": "00  pulumi-v4.4.0-linux-x64.tar.gz\n",
     }

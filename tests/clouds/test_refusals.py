@@ -35,6 +35,7 @@ from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
 from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER
 from rehearsal.clouds.http import Listener
 from rehearsal.fakes import ZONES
+from rehearsal.home import REPOSITORY
 from tests.clouds.faults import Fault, inject
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 
@@ -232,7 +233,7 @@ def test_cloudflare_lookups_find_what_an_interrupted_run_created(
 
 def test_cloudflare_sdk_is_not_imported_until_a_client_is_created() -> None:
     code = "import sys, honeydue.clients.cloudflare; sys.exit('cloudflare' in sys.modules)"
-    subprocess.run([sys.executable, "-c", code], check=True, cwd=Path(__file__).parents[2])
+    subprocess.run([sys.executable, "-c", code], check=True, cwd=REPOSITORY)
 
 
 def test_captive_portal_counts_as_an_unreachable_api(monkeypatch: pytest.MonkeyPatch) -> None:

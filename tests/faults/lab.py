@@ -27,12 +27,11 @@ from rehearsal.clouds.hetzner.cloud import KINDS
 from rehearsal.clouds.http import Listener, RestApi
 from rehearsal.environment import STACK, variables
 from rehearsal.fakes import ZONES, start_plugins
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.serve import control, place
 from rehearsal.tools import pulumi
 from tests.clouds.faults import RATE_LIMIT, Fault, inject
 
-ROOT: Final = Path(__file__).resolve().parents[2]
 BLOCK: Final = 33
 """127.33.0.0/16 is below the ranges that rehearsals use, so nothing listens there."""
 
@@ -245,9 +244,11 @@ def _kill(pulumi: subprocess.Popen[str]) -> None:
 def _make_program(folder: Path) -> None:
     folder.mkdir(parents=True)
     for name in ("honeydue", ".venv", "Pulumi.yaml"):
-        (folder / name).symlink_to(ROOT / name)
-    shutil.copy(ROOT / f"Pulumi.{STACK}.yaml", folder)
-    servers, cut, _ = (ROOT / "__main__.py").read_text().partition("# The objects in the cluster.")
+        (folder / name).symlink_to(REPOSITORY / name)
+    shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", folder)
+    servers, cut, _ = (
+        (REPOSITORY / "__main__.py").read_text().partition("# The objects in the cluster.")
+    )
     assert cut
     without_release = re.sub(r"(?m)^(images|release) = .*", "", servers)
     without_release = without_release.replace("release.start()", "None")

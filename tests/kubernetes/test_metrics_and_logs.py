@@ -22,6 +22,7 @@ import yaml
 
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.cluster.clients import APPLY, Api, Refused
+from rehearsal.home import REPOSITORY
 from rehearsal.plugins.kubernetes import id_of, path_of
 from rehearsal.tools.system import dying_with_parent
 from tests.kubernetes.test_policies import Object, create, until
@@ -34,7 +35,7 @@ __all__ = ["_vendors", "cloudflare", "hetzner"]
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
-PAGE: Final = Path(__file__).parents[2] / "docs/book/15-metrics-and-logs.md"
+PAGE: Final = REPOSITORY / "docs/book/15-metrics-and-logs.md"
 BOOK: Final = sample.both(
     *(
         sample.with_service(name, **fields)

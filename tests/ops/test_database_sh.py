@@ -20,6 +20,7 @@ from typing import Final
 import pytest
 
 from rehearsal.database import NAME, Postgres, as_postgres
+from rehearsal.home import REPOSITORY
 from rehearsal.kubelet.network import splice
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, path
@@ -30,8 +31,8 @@ pytestmark = pytest.mark.gate
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
-SCRIPT: Final = Path(__file__).parents[2] / "honeydue/application/database.sh"
-BOOK: Final = Path(__file__).parents[2] / "docs/book/14-backups-and-restores.md"
+SCRIPT: Final = REPOSITORY / "honeydue/application/database.sh"
+BOOK: Final = REPOSITORY / "docs/book/14-backups-and-restores.md"
 DEBIAN: Final = Path("/usr/lib/postgresql/15/bin")
 older = pytest.mark.skipif(not DEBIAN.is_dir(), reason="Debian's PostgreSQL 15 is not there")
 Done = subprocess.CompletedProcess[str]

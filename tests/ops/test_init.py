@@ -26,12 +26,11 @@ from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 from tests.clouds.faults import Fault, inject
 from tests.ops.production import environment
 
 ZONES = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
-ROOT = Path(__file__).resolve().parents[2]
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA/4AcrDxjAnAP7yhVhAEhVXak29R6z9KFYsO+Rj4mBR me"
 APPLE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
 HCLOUD, CLOUDFLARE = "h" * 64, "c" * 40
@@ -91,7 +90,7 @@ def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     (tmp_path / "AuthKey.p8").write_text(APPLE_KEY)
     (tmp_path / "__main__.py").write_text(PROGRAM)
     for name in ("Pulumi.yaml", "Pulumi.prod.yaml"):
-        shutil.copy(ROOT / name, tmp_path)
+        shutil.copy(REPOSITORY / name, tmp_path)
     return tmp_path
 
 
@@ -177,7 +176,7 @@ def test_init_lists_each_missing_cloudflare_permission(
 def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
     answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    stack = Stack("prod", ROOT)  # The shipped settings name a registry.
+    stack = Stack("prod", REPOSITORY)  # The shipped settings name a registry.
     answer("unknown-token", "builds-token", "nodes-token", "nodes-token", "builds-token")
     assert answers.registry_token(stack, "read") == "nodes-token"
     assert "also has write access" in capsys.readouterr().out

@@ -9,15 +9,15 @@ import pytest
 import yaml
 
 from honeydue.config import stacks
+from rehearsal.home import REPOSITORY
 from tests.ops.production import environment
-from tests.reference.__main__ import ROOT
 from tests.reference.test_reference import errors
 
 
 @pytest.mark.parametrize("source", ["Pulumi.prod.yaml", "examples/Pulumi.trial.yaml"])
 def test_comment_survives_pulumi(source: str, programs: Path, tmp_path: Path) -> None:
-    shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
-    file = Path(shutil.copy(ROOT / source, tmp_path))
+    shutil.copy(REPOSITORY / "Pulumi.yaml", tmp_path)
+    file = Path(shutil.copy(REPOSITORY / source, tmp_path))
     variables = os.environ | environment(tmp_path, programs)
     for command in (
         f"pulumi stack init {source.split('.')[1]}",

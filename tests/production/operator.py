@@ -23,16 +23,15 @@ import yaml
 from honeydue.k3s import go_yaml
 from rehearsal import images, serve
 from rehearsal.environment import variables
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
-ROOT = Path(__file__).resolve().parent.parent.parent
 STACK_FILE = "Pulumi.rehearsal.yaml"
 OPS = (sys.executable, "-m", "ops")
 
 
 def audit_commands() -> list[str]:
-    return re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/audit.md").read_text())
+    return re.findall(r"(?s)```sh\n(.*?)```", (REPOSITORY / "docs/audit.md").read_text())
 
 
 @dataclass(frozen=True)
@@ -80,13 +79,13 @@ class Operator:
         checkout = folder / "checkout"
         tracked = subprocess.run(
             ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
-            cwd=ROOT, capture_output=True, text=True, check=True,
+            cwd=REPOSITORY, capture_output=True, text=True, check=True,
         ).stdout.splitlines()  # fmt: skip
         for name in tracked:
-            if name.startswith(("tests/", "docs/")) or not (ROOT / name).is_file():
+            if name.startswith(("tests/", "docs/")) or not (REPOSITORY / name).is_file():
                 continue
             (checkout / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, checkout / name)
+            shutil.copy2(REPOSITORY / name, checkout / name)
         (checkout / ".venv").symlink_to(sys.prefix)
         return Operator(checkout, folder / "home")
 

@@ -15,7 +15,7 @@ import pytest
 
 from honeydue.clients.waiting import wait_until
 from rehearsal import images, serve
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 from tests.production.operator import NODES, OPS, STACK_FILE, Operator
 from tests.production.test_plain_pulumi import set_commit
 from tests.production.user import User
@@ -262,7 +262,7 @@ def test_a_new_address_is_allowed_without_applying_other_edits(day: Day) -> None
 def test_the_documented_steps_replace_a_lost_registry(day: Day, user: User) -> None:
     operator = day.operator
     original = (operator.checkout / STACK_FILE).read_text()
-    book = (Path(__file__).parents[2] / "docs/book/08-registry-and-images.md").read_text()
+    book = (REPOSITORY / "docs/book/08-registry-and-images.md").read_text()
     script = book.partition("## The registry is lost")[2].split("```")[1].removeprefix("sh\n")
     for repository in images.fake_registry(Home(operator.home)).glob("honeydue-*"):
         shutil.rmtree(repository)

@@ -13,11 +13,11 @@ import yaml
 from werkzeug.wrappers import Request, Response
 
 from rehearsal.clouds.http import Listener
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.base import node_images
 from rehearsal.registry.service import why_not
 from rehearsal.tools import system
-from tests.production.operator import ROOT, Operator
+from tests.production.operator import Operator
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
 
@@ -55,7 +55,7 @@ def test_a_browser_submits_a_login_form_at_the_printed_url(tmp_path: Path) -> No
         result = operator.rehearsal("--images")
         assert re.search("Simulated +absent:", result.out), result.text
         image = {"image": publish(node_images(Home(operator.home)) / "python:1.tar")}
-        trial = yaml.safe_load((ROOT / "examples/Pulumi.trial.yaml").read_text())["config"]
+        trial = yaml.safe_load((REPOSITORY / "examples/Pulumi.trial.yaml").read_text())["config"]
         services["hello"] = trial["honeydue:services"]["hello"] | image
         services["hello"]["hosts"].append("admin/log")  # This prefix must not match /login.
         command = ["python", "-c", Path(__file__).with_name("login_page.py").read_text()]

@@ -15,8 +15,9 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from rehearsal.home import REPOSITORY
 from rehearsal.tools.binaries import traefik_drops_queries
-from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from tests.production.operator import OPS, STACK_FILE, Operator
 from tests.production.test_services import (
     DEPLOY,
     ROLLBACK,
@@ -31,7 +32,7 @@ from tests.production.user import User
 
 pytestmark = pytest.mark.cluster
 
-PAGE: Final = (ROOT / "docs/book/11-everyday-tasks.md").read_text()
+PAGE: Final = (REPOSITORY / "docs/book/11-everyday-tasks.md").read_text()
 LINES: Final = re.findall(r"(?m)^\| .* \| `(.*)` \|$", PAGE.partition("## Not offered")[0])
 SERVICE_LINES: Final = [line for line in LINES if re.match(r"\w+: ", line)]
 PSQL: Final = (*OPS, "database", "psql")

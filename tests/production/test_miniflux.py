@@ -13,12 +13,12 @@ import pytest
 import yaml
 
 from rehearsal import serve
-from rehearsal.home import Home
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.service import why_not
 from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
-from tests.production.operator import OPS, ROOT, Operator
+from tests.production.operator import OPS, Operator
 from tests.production.test_everyday import USERS, set_secret
 from tests.production.test_services import DEPLOY, SERVICES, change, output_of, templates
 from tests.production.user import User
@@ -32,7 +32,7 @@ REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
 
 
 def documented_services(image: str) -> dict[str, Any]:
-    page = (ROOT / "docs/book/06-services.md").read_text()
+    page = (REPOSITORY / "docs/book/06-services.md").read_text()
     (block,) = (
         block for block in re.findall(r"(?s)```yaml\n(.*?)```", page) if "miniflux" in block
     )

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.production.operator import NODES, ROOT, STACK_FILE, Operator
+from rehearsal.home import REPOSITORY
+from tests.production.operator import NODES, STACK_FILE, Operator
 
 pytestmark = pytest.mark.cluster
 
@@ -34,7 +35,7 @@ def test_the_first_run_shows_the_plan_the_progress_and_the_status(
 
 def test_the_committed_release_is_the_samples_first_commit(operator: Operator) -> None:
     """If you change rehearsal/app, write its new commit into Pulumi.rehearsal.yaml."""
-    committed = yaml.safe_load((ROOT / STACK_FILE).read_text())["config"]["honeydue:release"]
+    committed = yaml.safe_load((REPOSITORY / STACK_FILE).read_text())["config"]["honeydue:release"]
     first = operator.must("git", "-C", f"{operator.home}/app", "rev-list", "--max-parents=0", "@")
     assert first.startswith(committed)
 

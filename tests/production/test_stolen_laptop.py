@@ -13,21 +13,21 @@ import yaml
 
 from rehearsal import serve
 from rehearsal.environment import PASSPHRASE
-from rehearsal.home import Home
-from tests.production.operator import NODES, OPS, ROOT, Operator
+from rehearsal.home import REPOSITORY, Home
+from tests.production.operator import NODES, OPS, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 LINES: Final = [
     line.strip()
-    for line in (ROOT / "docs/stolen-laptop.md").read_text().splitlines()
+    for line in (REPOSITORY / "docs/stolen-laptop.md").read_text().splitlines()
     if line.startswith("    ")
 ]
 NEW_KEYS: Final = LINES.index("ops rebuild --new-keys")
 CHANGE_PASSPHRASE: Final = re.search(
     r"To change it:\n\n```sh\n(.+?)```",
-    (ROOT / "docs/book/07-configuration-and-secrets.md").read_text(),
+    (REPOSITORY / "docs/book/07-configuration-and-secrets.md").read_text(),
     re.DOTALL,
 )
 TYPED: Final = {

@@ -8,7 +8,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.production.operator import OPS, ROOT, Operator
+from rehearsal.home import REPOSITORY
+from tests.production.operator import OPS, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -40,7 +41,7 @@ def test_the_trial_works_and_leaves_production_as_it_was(
             cloudflare.patch(f"/settings/{setting}", json={"value": value}).raise_for_status()
     shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(32)}
     before = accounts(operator)
-    steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (ROOT / "docs/trial.md").read_text())
+    steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (REPOSITORY / "docs/trial.md").read_text())
     with user.requesting_continuously() as responses:
         for command, expected in steps:
             if is_lost := expected.endswith(": lost"):

@@ -8,7 +8,8 @@ from typing import Final
 
 import pytest
 
-from tests.production.operator import OPS, ROOT, Operator
+from rehearsal.home import REPOSITORY
+from tests.production.operator import OPS, Operator
 from tests.production.test_outages import unreachable
 from tests.production.test_services import (
     DEPLOY,
@@ -32,13 +33,15 @@ def _restore_after_failure() -> None:
 
 def check_out_the_previous_version(checkout: Path) -> None:
     subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
-    archive = subprocess.check_output(["git", "archive", PREVIOUS_VERSION, *PROGRAM], cwd=ROOT)
+    archive = subprocess.check_output(
+        ["git", "archive", PREVIOUS_VERSION, *PROGRAM], cwd=REPOSITORY
+    )
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
 
 
 def pull(checkout: Path) -> None:
     subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
-    subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=ROOT, check=True)
+    subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=REPOSITORY, check=True)
 
 
 def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(tmp_path: Path) -> None:

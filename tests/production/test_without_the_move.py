@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from rehearsal.home import REPOSITORY
+from tests.production.operator import OPS, STACK_FILE, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
@@ -19,13 +20,13 @@ def test_lint_a_preview_and_status_pass_without_the_move(
 ) -> None:
     checkout = Operator.in_folder(tmp_path).checkout
     for folder in ("tests", "docs", ".mypy_cache"):
-        if (ROOT / folder).exists():
-            shutil.copytree(ROOT / folder, checkout / folder)
+        if (REPOSITORY / folder).exists():
+            shutil.copytree(REPOSITORY / folder, checkout / folder)
     # Earlier tests have deployed their edits of the settings and of the program.
     shutil.copy(operator.checkout / STACK_FILE, checkout)
     shutil.copytree(operator.checkout / "honeydue", checkout / "honeydue", dirs_exist_ok=True)
     without = Operator(checkout, operator.home)
-    (lines,) = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/moving-in.md").read_text())
+    (lines,) = re.findall(r"(?s)```sh\n(.*?)```", (REPOSITORY / "docs/moving-in.md").read_text())
     commit = "git init -q; git add -A; git -c user.name=a -c user.email=a@b.c commit -qm all"
     without.must("bash", "-ec", f"{commit}; {lines}")
 

@@ -13,16 +13,16 @@ from typing import Final
 import pytest
 
 from rehearsal import images, serve
-from rehearsal.home import EXAMPLE, Home
+from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from rehearsal.registry.gitea import PULL_TOKEN
-from tests.production.operator import OPS, ROOT, Operator
+from tests.production.operator import OPS, Operator
 from tests.production.test_services import objects, output_of, templates
 from tests.production.user import User
 from tests.settings.sample import SSH_KEY
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-PAGE: Final = (ROOT / "docs/your-application.md").read_text()
+PAGE: Final = (REPOSITORY / "docs/your-application.md").read_text()
 SETTINGS, REHEARSAL, _ = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)
 REAL: Final = "a-real-credential"
 SHELL: Final = (

@@ -7,10 +7,9 @@ from typing import Any
 import pytest
 
 from honeydue.clients.kubernetes import NAME
+from tests.program.recording import Recorded, Recording
+from tests.program.test_whole_program import EVERYTHING, run
 from tests.settings import sample
-
-from .recording import Recorded, Recording
-from .test_whole_program import EVERYTHING, run
 
 
 def declared(*changes: sample.Change) -> Recording:

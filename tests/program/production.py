@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from honeydue.images.build import BuildRequest
-
-from .recording import Recorded
+from tests.program.recording import Recorded
 
 
 def images(resource: Recorded) -> dict[str, str]:

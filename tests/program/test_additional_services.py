@@ -11,12 +11,11 @@ import pytest
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
+from tests.program.cluster_program import declared, pod, workloads
+from tests.program.recording import record
+from tests.program.test_kubernetes_network import reaches
 from tests.settings import sample
 from tests.settings.sample import GROWN, config, with_service
-
-from .cluster_program import declared, pod, workloads
-from .recording import record
-from .test_kubernetes_network import reaches
 
 
 def container(name: str, *changes: sample.Change) -> dict[str, Any]:

@@ -31,9 +31,9 @@ from honeydue.clients.registry import Credentials
 from honeydue.images import build
 from honeydue.images.build import BuildRequest, Image
 from rehearsal.clouds.http import Listener
+from rehearsal.home import REPOSITORY
 from rehearsal.registry.fake import FakeRegistry
 
-ROOT: Final = Path(__file__).resolve().parents[2]
 READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # "a:reads" in base64
 PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
@@ -445,7 +445,7 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
         f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
     )
     command = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
-    run = partial(subprocess.check_output, cwd=ROOT, env=workspace.environment)
+    run = partial(subprocess.check_output, cwd=REPOSITORY, env=workspace.environment)
     with ThreadPoolExecutor() as pool:
         first, second = pool.map(run, [command, command])
     assert json.loads(first)["images"] == json.loads(second)["images"]
@@ -459,5 +459,5 @@ def test_a_finding_is_a_warning_without_a_fix_and_in_a_rebuild(
     (workspace.folder / "bin/trivy").write_text(f"#!/bin/sh\n{unfixed}\necho CVE-2026-1; exit 3")
     build = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
     environment = workspace.environment | {"HONEYDUE_COMMAND": command}
-    result = json.loads(subprocess.check_output(build, cwd=ROOT, env=environment))
+    result = json.loads(subprocess.check_output(build, cwd=REPOSITORY, env=environment))
     assert "CVE-2026-1" in result["warnings"][0]

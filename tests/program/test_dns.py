@@ -6,9 +6,8 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.cloudflare.fetch_ranges import MAX_RANGES, PINNED, UnusableRangesError, checked
+from tests.program.test_whole_program import run
 from tests.settings import sample
-
-from .test_whole_program import run
 
 STANDBY = sample.config(
     "move",

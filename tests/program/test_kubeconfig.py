@@ -7,10 +7,9 @@ import yaml
 
 from honeydue.kubernetes import access
 from tests.program.fake_cluster import NO_RESPONSE, FakeCluster
+from tests.program.recording import Recording
+from tests.program.test_whole_program import run
 from tests.settings import sample
-
-from .recording import Recording
-from .test_whole_program import run
 
 
 def test_kubeconfig_points_at_a_healthy_manager() -> None:

@@ -9,10 +9,9 @@ from typing import Any
 
 import pytest
 
+from tests.program.cluster_program import declared, selects
 from tests.settings import sample
 from tests.settings.sample import GROWN
-
-from .cluster_program import declared, selects
 
 POLICY = "kubernetes:networking.k8s.io/v1:NetworkPolicy"
 

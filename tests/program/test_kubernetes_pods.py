@@ -13,9 +13,8 @@ from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_
 from honeydue.config.redis import RedisSettings
 from honeydue.config.timeouts import UPLOAD_SECONDS
 from tests.golden import agrees
+from tests.program.cluster_program import declared, pod, selects, workloads
 from tests.settings import sample
-
-from .cluster_program import declared, pod, selects, workloads
 
 HOSTS = {"api": "api.myhoneydue.com", "admin": "admin.myhoneydue.com"}
 EVERY = ["admin", "api", "redis", "worker"]

@@ -8,7 +8,7 @@ import hashlib
 import pytest
 import yaml
 
-from .test_whole_program import run
+from tests.program.test_whole_program import run
 
 
 def test_each_nodes_token_contains_the_hash_of_its_ca_file(

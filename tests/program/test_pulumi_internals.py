@@ -15,14 +15,13 @@ from pulumi import automation
 
 from honeydue.clients import pulumi_internals as internals
 from honeydue.cloudflare.credentials import refuse_other_credentials
+from rehearsal.home import REPOSITORY
 from tests.ops.conftest import programs
 from tests.ops.production import PROJECT, environment
-
-from .recording import record
+from tests.program.recording import record
 
 __all__ = ["programs"]
 
-ROOT = Path(__file__).resolve().parents[2]
 INTERNAL = re.compile(
     r"\.future\(|\.is_known\(|with_unknowns|pulumi[./]runtime(?!\.is_dry_run)|pulumi\._"
     r"|from pulumi import .*\bruntime|transformations=|ResourceTransformation"
@@ -47,13 +46,17 @@ def stack(tmp_path: Path, programs: Path, monkeypatch: pytest.MonkeyPatch) -> au
     """An empty stack of the real CLI."""
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setenv("PYTHONPATH", str(ROOT), prepend=os.pathsep)
+    monkeypatch.setenv("PYTHONPATH", str(REPOSITORY), prepend=os.pathsep)
     (tmp_path / "Pulumi.yaml").write_text(PROJECT)
     return automation.create_stack("test", work_dir=str(tmp_path))
 
 
 def test_no_other_module_uses_pulumis_internals() -> None:
-    files = [ROOT / "__main__.py", *ROOT.glob("honeydue/**/*.py"), *ROOT.glob("ops/**/*.py")]
+    files = [
+        REPOSITORY / "__main__.py",
+        *REPOSITORY.glob("honeydue/**/*.py"),
+        *REPOSITORY.glob("ops/**/*.py"),
+    ]
     users = [file.name for file in files if INTERNAL.search(file.read_text())]
     assert users == ["pulumi_internals.py"]
 

@@ -12,15 +12,14 @@ from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.store import read_history
+from tests.program.conftest import nothing
+from tests.program.production import vendor
+from tests.program.recording import Recorded, Recording
+from tests.program.steps import Steps
+from tests.program.test_whole_program import EVERYTHING, rerun, run
 from tests.release.production import PASSWORD, USERS
 from tests.settings import sample
 from tests.settings.sample import config, env, with_service
-
-from .conftest import nothing
-from .production import vendor
-from .recording import Recorded, Recording
-from .steps import Steps
-from .test_whole_program import EVERYTHING, rerun, run
 
 MIGRATES: Final = with_service("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")

@@ -17,13 +17,14 @@ import pytest
 
 from honeydue.cloudflare import check_zone
 from honeydue.config.hashing import content_hash
+from rehearsal.home import REPOSITORY
 from tests.golden import agrees
 from tests.program.production import vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
 from tests.program.steps import Steps
 from tests.settings import sample
 
-MAIN = Path(__file__).resolve().parent.parent.parent / "__main__.py"
+MAIN = REPOSITORY / "__main__.py"
 PROMISE = Path(__file__).parent / "golden" / "urns.txt"
 IRREPLACEABLE = ("hcloud:index/server:", "hcloud:index/primaryIp:", "tls:", "random:")
 

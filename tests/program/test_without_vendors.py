@@ -11,11 +11,10 @@ from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
 from tests.clouds.hetzner_cloud import Running
+from tests.program.recording import Recording
+from tests.program.test_dns import STANDBY
+from tests.program.test_whole_program import EVERYTHING, rerun, run
 from tests.settings import sample
-
-from .recording import Recording
-from .test_dns import STANDBY
-from .test_whole_program import EVERYTHING, rerun, run
 
 
 @pytest.fixture

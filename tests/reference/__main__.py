@@ -1,12 +1,11 @@
 """Write the files in docs/reference."""
 
-from pathlib import Path
 from typing import Final
 
+from rehearsal.home import REPOSITORY
 from tests.reference import commands, environment, schema, settings
 
-ROOT: Final = Path(__file__).parents[2]
-DIRECTORY: Final = ROOT / "docs/reference"
+DIRECTORY: Final = REPOSITORY / "docs/reference"
 FILES: Final = {
     "settings.md": settings.render,
     "commands.md": commands.render,

@@ -13,7 +13,8 @@ from jsonschema import Draft7Validator
 
 from honeydue.config import stacks
 from honeydue.config.parsing import encryption_errors
-from tests.reference.__main__ import DIRECTORY, FILES, ROOT
+from rehearsal.home import REPOSITORY
+from tests.reference.__main__ import DIRECTORY, FILES
 from tests.settings import sample
 from tests.settings.sample import config
 
@@ -46,7 +47,7 @@ def test_every_environment_variable_is_documented() -> None:
     used = {
         "".join(match.groups(""))
         for package, pattern in patterns.items()
-        for file in (ROOT / package).rglob("*")
+        for file in (REPOSITORY / package).rglob("*")
         if file.suffix in (".py", ".sh")
         for match in re.finditer(pattern, file.read_text())
     }
@@ -63,16 +64,16 @@ def test_schema_is_valid() -> None:
     "name", ["Pulumi.prod.yaml", "Pulumi.rehearsal.yaml", "examples/Pulumi.trial.yaml"]
 )
 def test_shipped_stack_file_links_to_the_schema_and_matches_it(name: str) -> None:
-    text = (ROOT / name).read_text()
+    text = (REPOSITORY / name).read_text()
     assert text.startswith(f"{stacks.SCHEMA_COMMENT}\n")
-    assert (ROOT / stacks.SCHEMA_COMMENT.partition("=")[2]).exists()
+    assert (REPOSITORY / stacks.SCHEMA_COMMENT.partition("=")[2]).exists()
     assert errors(yaml.safe_load(text)) == []
 
 
 def test_schema_accepts_the_examples_in_the_docs() -> None:
     examples = [
         yaml.safe_load(block.replace("sha256:…", sample.DIGEST))
-        for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md"))
+        for page in (REPOSITORY / "README.md", *(REPOSITORY / "docs").rglob("*.md"))
         for block in re.findall(r"(?s)```yaml\n(.*?)```", page.read_text())
         if re.search(r"(?m)^ *honeydue:\w+:", block)
     ]

@@ -13,6 +13,7 @@ import pytest
 from pulumi import automation
 
 from honeydue.images.images import Images
+from rehearsal.home import REPOSITORY
 from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
 from tests.program.test_build import Workspace, workspace
@@ -23,7 +24,6 @@ pytestmark = pytest.mark.gate
 __all__ = ["programs", "workspace"]
 
 NOTHING: Final = "tcp://127.0.0.1:9"
-ROOT: Final = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def stack(
         "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",
         "PULUMI_HOME": str(tmp_path / "home"),
         "PULUMI_SKIP_UPDATE_CHECK": "true",
-        "PYTHONPATH": str(ROOT),
+        "PYTHONPATH": str(REPOSITORY),
     }
     for name, value in {**workspace.environment, **variables}.items():
         monkeypatch.setenv(name, value)

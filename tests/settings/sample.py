@@ -8,7 +8,6 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any, Final
 
 import yaml
@@ -19,6 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from honeydue.config.messages import Problem, SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
+from rehearsal.home import REPOSITORY
 
 # A dummy key, whose private number is 32 bytes of 0x11.
 APNS_KEY: Final = """\
@@ -32,7 +32,7 @@ SSH_KEY: Final = (
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBERERERERERERERERERERERERERERERERERERERERER sample"
 )
 
-PRODUCTION: Final = Path(__file__).parents[2] / "Pulumi.prod.yaml"
+PRODUCTION: Final = REPOSITORY / "Pulumi.prod.yaml"
 DIGEST: Final = f"sha256:{'0a' * 32}"
 
 CONFIG: Final[dict[str, Any]] = {

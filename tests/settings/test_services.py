@@ -10,8 +10,17 @@ from honeydue.config.checks import warnings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.release.smoke_test import public_urls
-
-from .sample import CONFIG, FOREIGN, GONE, GROWN, config, env, problems, settings, with_service
+from tests.settings.sample import (
+    CONFIG,
+    FOREIGN,
+    GONE,
+    GROWN,
+    config,
+    env,
+    problems,
+    settings,
+    with_service,
+)
 
 REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("volumes", "bucket", {"volumes": ["data:/data"]}),

@@ -6,7 +6,6 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, Final
 
 import pulumi
@@ -19,10 +18,19 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.release.begin import load_settings
+from rehearsal.home import REPOSITORY
+from tests.settings.sample import (
+    CONFIG,
+    GONE,
+    Change,
+    both,
+    certificate,
+    config,
+    env,
+    problems,
+    settings,
+)
 
-from .sample import CONFIG, GONE, Change, both, certificate, config, env, problems, settings
-
-ROOT: Final = Path(__file__).resolve().parents[2]
 NODES: Final = [{"name": f"honeydue-{number}"} for number in range(1, 201)]
 ACCEPTED: Final[dict[str, Change]] = {
     "several operators": config("operator.apiCidrs", ["203.0.113.7/32", "2a01:4f8::/32"]),
@@ -185,7 +193,7 @@ def test_load_exits_with_every_problem_and_no_values() -> None:
 
 
 def test_the_committed_config_is_missing_only_operator_specific_values() -> None:
-    written = yaml.safe_load((ROOT / "Pulumi.prod.yaml").read_text())["config"]
+    written = yaml.safe_load((REPOSITORY / "Pulumi.prod.yaml").read_text())["config"]
     with pytest.raises(SettingsError) as caught:
         parse("prod", written, written=written)
     causes = [problem.cause for problem in caught.value.problems]

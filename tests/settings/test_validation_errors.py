@@ -8,8 +8,17 @@ from typing import Any, Final
 import pytest
 
 from honeydue.config.variables import fingerprint
-
-from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
+from tests.settings.sample import (
+    APNS_KEY,
+    GONE,
+    Change,
+    both,
+    certificate,
+    config,
+    env,
+    problems,
+    settings,
+)
 
 
 def nodes(*numbers: int, **more: str) -> list[dict[str, Any]]:
