@@ -15,7 +15,7 @@ from xdist.scheduler import LoadScopeScheduling
 from honeydue import commands
 from honeydue.clients.pulumi_internals import hide_abandoned_program
 from rehearsal.tools import binaries
-from tests.registry.forge import forge, forge_home
+from tests.support.forge import forge, forge_home
 
 __all__ = ["forge", "forge_home"]
 

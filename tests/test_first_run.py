@@ -24,7 +24,7 @@ from rehearsal.database import Postgres
 from rehearsal.home import Home
 from rehearsal.serve import DATABASE_PORT
 from rehearsal.traffic.routing import edge_pair
-from tests.settings import sample
+from tests.support import sample
 
 
 def test_the_default_url_verifies_a_server_that_requires_tls(

@@ -22,7 +22,7 @@ import yaml
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import WORKFLOWS
-from tests.runner import Runner
+from tests.support.workflow_runner import Runner
 
 
 def run(command: list[str] | str, folder: Path, **variables: str) -> str:

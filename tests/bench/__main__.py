@@ -26,9 +26,9 @@ from rehearsal.environment import STACK
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
 from rehearsal.tools.binaries import PULUMI_VERSION
-from tests.production.operator import OPS, Operator
 from tests.production.test_services import templates
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 ROUNDS: Final = 3
 PREVIEW: Final = ("pulumi", "preview", "--expect-no-changes")

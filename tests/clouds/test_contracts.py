@@ -11,7 +11,7 @@ from honeydue.clients.hetzner import Hetzner
 from ops.vendors.state import complete_state
 from rehearsal.fakes import ZONES
 from tests.clouds.contract import Contract
-from tests.faults.lab import Lab
+from tests.support.lab import Lab
 
 pytestmark = pytest.mark.gate
 

@@ -36,8 +36,8 @@ from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER
 from rehearsal.clouds.http import Listener
 from rehearsal.fakes import ZONES
 from rehearsal.home import REPOSITORY
-from tests.clouds.faults import Fault, inject
-from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
+from tests.support.hetzner_cloud import BASE, TOKEN, Running, running
+from tests.support.vendor_faults import Fault, inject
 
 # Error code → expected text in the fix, and the HTTP methods that are retried.
 HETZNER: Final = {

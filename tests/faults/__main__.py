@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.faults.lab import FAILURES, Lab
+from tests.support.lab import FAILURES, Lab
 
 for failure in [FAILURES[int(number)] for number in sys.argv[1:]] or FAILURES:
     with tempfile.TemporaryDirectory() as folder:

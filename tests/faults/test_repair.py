@@ -12,7 +12,7 @@ from honeydue.errors import OpsError
 from ops.pulumi.engine import Engine
 from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
-from tests.faults.lab import FAILURES, Lab
+from tests.support.lab import FAILURES, Lab
 
 pytestmark = pytest.mark.long
 

@@ -15,7 +15,7 @@ from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import Home
 from rehearsal.tools import binaries, cache
-from tests.rehearsal.machines import machine, real_keys, user_data
+from tests.support.machines import machine, real_keys, user_data
 
 
 @pytest.fixture(scope="package")

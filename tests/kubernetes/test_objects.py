@@ -8,8 +8,8 @@ import pytest
 
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
-from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
+from tests.support.declared import declared
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 

@@ -18,7 +18,7 @@ from honeydue.clients.kubernetes import Kubernetes
 from rehearsal.home import Home
 from rehearsal.plugins.server import start
 from rehearsal.tools import pulumi
-from tests.ops.production import PROJECT, environment
+from tests.support.minimal_stack import PROJECT, environment
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

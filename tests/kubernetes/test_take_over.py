@@ -25,7 +25,7 @@ from ops.moving.pods import RunningContainer
 from ops.moving.take_over import TakeOver
 from rehearsal import old as rehearsals
 from rehearsal.traffic.definitions import definitions
-from tests.settings import sample
+from tests.support import sample
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -13,7 +13,7 @@ from ops.cluster.losses import Losses
 from ops.pulumi import stack
 from rehearsal.home import Home
 from rehearsal.tools import pulumi
-from tests.ops.production import Production, environment
+from tests.support.minimal_stack import Production, environment
 
 
 @pytest.fixture(scope="session")

@@ -12,7 +12,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops import cli, command
-from tests.ops.production import Production
+from tests.support.minimal_stack import Production
 
 READ_THE_STATE = [name for name in cli.COMMANDS if name not in ("init", "allow-ip")]
 

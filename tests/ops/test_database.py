@@ -23,7 +23,7 @@ from ops.commands import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache
-from tests.program.fake_cluster import typed
+from tests.support.fake_cluster import typed
 
 SETTINGS: Final = {
     **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "honeydue"},

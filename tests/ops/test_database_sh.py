@@ -24,8 +24,8 @@ from rehearsal.home import REPOSITORY
 from rehearsal.kubelet.network import splice
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, path
-from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
+from tests.support.declared import declared
 
 pytestmark = pytest.mark.gate
 

@@ -28,8 +28,8 @@ from ops.pulumi.engine import Engine
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
-from tests.program.fake_cluster import FakeCluster
-from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited, scaled
+from tests.support.fake_cluster import FakeCluster
+from tests.support.releases import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 Output = pytest.CaptureFixture[str]
 

@@ -12,8 +12,8 @@ from typing import Any
 
 from honeydue.clients.diagnosis import Objects, diagnose
 from ops.status.health import explain
-from tests.golden import agrees
-from tests.program.fake_cluster import KINDS, typed
+from tests.support.fake_cluster import KINDS, typed
+from tests.support.golden import agrees
 
 GOLDEN = Path(__file__).with_name("diagnosis.txt")
 NOW = datetime(2026, 11, 22, 3, tzinfo=UTC)

@@ -17,9 +17,9 @@ from honeydue.release.pruning import prune_images
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
-from tests.program.fake_cluster import FakeCluster
-from tests.release.production import FIRST, settings_of
 from tests.release.test_plan import after
+from tests.support.fake_cluster import FakeCluster
+from tests.support.releases import FIRST, settings_of
 
 CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 

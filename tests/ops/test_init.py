@@ -27,8 +27,8 @@ from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY, Home
-from tests.clouds.faults import Fault, inject
-from tests.ops.production import environment
+from tests.support.minimal_stack import environment
+from tests.support.vendor_faults import Fault, inject
 
 ZONES = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA/4AcrDxjAnAP7yhVhAEhVXak29R6z9KFYsO+Rj4mBR me"

@@ -19,7 +19,7 @@ from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
-from tests.ops.production import Production, skip_preflight
+from tests.support.minimal_stack import Production, skip_preflight
 
 
 def hold_lock(production: Production, **by: Any) -> None:

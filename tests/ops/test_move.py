@@ -24,8 +24,8 @@ from ops.moving.values import is_harmless
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
-from tests.redis import PASSWORD, LocalRedis
-from tests.settings import sample
+from tests.support import sample
+from tests.support.redis import PASSWORD, LocalRedis
 
 OLD, NEW = "192.0.2.1", "192.0.2.9"
 ZONE = "0123456789abcdef0123456789abcdef"

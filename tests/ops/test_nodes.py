@@ -25,9 +25,9 @@ from ops.commands import nodes
 from ops.commands.nodes import replace, restart, upgrade
 from ops.pulumi.settings import K3S, StackSettings
 from rehearsal.clouds.k3s import RELEASES
-from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 from tests.ops.test_deploy import FakeStack
-from tests.program.fake_cluster import HEALTHY, NO_RESPONSE, FakeCluster, node, pod
+from tests.support.fake_cluster import HEALTHY, NO_RESPONSE, FakeCluster, node, pod
+from tests.support.hetzner_cloud import BASE, TOKEN, Running, running
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 LOG = """\

@@ -19,11 +19,11 @@ from ops import cli
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.cluster.one_off import OneOff
 from ops.commands.run import pod_for
-from tests.ops.production import Production
-from tests.program.cluster_program import pod, workloads
 from tests.program.conftest import _vendors, cloudflare, hetzner
-from tests.program.fake_cluster import pod as running_pod
-from tests.program.fake_cluster import typed
+from tests.support.declared import pod, workloads
+from tests.support.fake_cluster import pod as running_pod
+from tests.support.fake_cluster import typed
+from tests.support.minimal_stack import Production
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 

@@ -12,8 +12,8 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from honeydue.clients.diagnosis import Objects
 from ops.setup import staging
 from ops.status import schedules
-from tests.program.fake_cluster import FakeCluster, typed
-from tests.settings import sample
+from tests.support import sample
+from tests.support.fake_cluster import FakeCluster, typed
 
 
 def before(hours: float) -> str:

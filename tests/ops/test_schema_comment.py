@@ -10,8 +10,8 @@ import yaml
 
 from honeydue.config import stacks
 from rehearsal.home import REPOSITORY
-from tests.ops.production import environment
 from tests.reference.test_reference import errors
+from tests.support.minimal_stack import environment
 
 
 @pytest.mark.parametrize("source", ["Pulumi.prod.yaml", "examples/Pulumi.trial.yaml"])

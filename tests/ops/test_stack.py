@@ -13,7 +13,7 @@ from honeydue.clients.local_files import save_file
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 from ops.setup import staging
-from tests.ops.production import Production
+from tests.support.minimal_stack import Production
 
 
 def test_a_change_of_one_setting_leaves_the_rest_of_the_file_as_it_is(

@@ -13,11 +13,11 @@ from honeydue.errors import OpsError
 from honeydue.release import drift
 from ops.cluster.losses import Losses
 from ops.status import checks, health
-from tests.clouds.hetzner_cloud import BASE, TOKEN, running
-from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash
 from tests.ops.test_lock import hold_lock
-from tests.program.fake_cluster import NO_RESPONSE, typed
+from tests.support.fake_cluster import NO_RESPONSE, typed
+from tests.support.hetzner_cloud import BASE, TOKEN, running
+from tests.support.minimal_stack import Production
 
 QUERY_HETZNER = Losses.of
 

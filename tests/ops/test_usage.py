@@ -10,9 +10,9 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.kubernetes.manifests import labels
 from ops.status import usage
-from tests.program.boots import boot
-from tests.program.fake_cluster import typed
 from tests.program.test_cloud_init import k3s
+from tests.support.boots import boot
+from tests.support.fake_cluster import typed
 
 GB, MIB = 10**9, 2**20
 

@@ -16,7 +16,7 @@ from honeydue.clients.waiting import showing_waits, waiting_for
 from honeydue.errors import OpsError
 from ops import cli, terminal
 from ops.vendors import k3s
-from tests.program.fake_cluster import FakeCluster
+from tests.support.fake_cluster import FakeCluster
 
 NOBODY: Final = "http://127.0.0.1:1"
 REQUESTS: Final[dict[str, Callable[[], object]]] = {

@@ -4,7 +4,7 @@ import time
 
 from rehearsal.clouds.healthchecks import FakeHealthchecks
 from rehearsal.home import Home
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 
 def alerts_since(operator: Operator, since: float) -> list[str]:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.production.operator import OPS, STACK_FILE, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 
 @pytest.fixture(scope="package")

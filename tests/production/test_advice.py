@@ -9,11 +9,11 @@ import time
 import httpx
 import pytest
 
-from tests.production.operator import NODES, OPS, STACK_FILE, Operator
 from tests.production.test_incidents import available, paste
 from tests.production.test_plain_pulumi import UP, set_commit
 from tests.production.test_services import ROLLBACK, output_of
-from tests.production.user import User
+from tests.support.operator import NODES, OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 KUBECTL = ("kubectl", "-n", "honeydue")

@@ -16,9 +16,9 @@ import pytest
 from honeydue.clients.waiting import wait_until
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
-from tests.production.operator import NODES, OPS, STACK_FILE, Operator
 from tests.production.test_plain_pulumi import set_commit
-from tests.production.user import User
+from tests.support.operator import NODES, OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 

@@ -17,7 +17,7 @@ from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.base import node_images
 from rehearsal.registry.service import why_not
 from rehearsal.tools import system
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
 

@@ -9,7 +9,7 @@ import pytest
 from rehearsal import images
 from rehearsal.database import NAME, Postgres
 from rehearsal.home import Home
-from tests.production.operator import OPS, Operator
+from tests.support.operator import OPS, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 DATABASE = (*OPS, "database")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 SET = ("pulumi", "config", "set", "--path")

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -17,7 +17,6 @@ import yaml
 
 from rehearsal.home import REPOSITORY
 from rehearsal.tools.binaries import traefik_drops_queries
-from tests.production.operator import OPS, STACK_FILE, Operator
 from tests.production.test_services import (
     DEPLOY,
     ROLLBACK,
@@ -28,7 +27,8 @@ from tests.production.test_services import (
     output_of,
     templates,
 )
-from tests.production.user import User
+from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 

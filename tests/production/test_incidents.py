@@ -15,7 +15,6 @@ import pytest
 
 from rehearsal.database import Postgres
 from rehearsal.home import Home
-from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP, set_commit, small_production
 from tests.production.test_services import (
     DEPLOY,
@@ -26,8 +25,9 @@ from tests.production.test_services import (
     output_of,
     templates,
 )
-from tests.production.user import User, repeating
-from tests.release.production import PASSWORD, USERS
+from tests.support.operator import OPS, Operator
+from tests.support.releases import PASSWORD, USERS
+from tests.support.user import User, repeating
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -10,8 +10,8 @@ from datetime import datetime
 import pytest
 
 from rehearsal.database import NAME, Postgres
-from tests.production.operator import OPS, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 

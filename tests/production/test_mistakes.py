@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tests.production.operator import STACK_FILE, Operator
+from tests.support.operator import STACK_FILE, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 
 from ops.moving.behaviour import SECURITY_HEADERS
-from tests.production.operator import OPS, STACK_FILE, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

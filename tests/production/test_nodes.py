@@ -11,8 +11,8 @@ from rehearsal import serve
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from tests.production.alerts import alerts_since
-from tests.production.operator import NODES, OPS, Operator
-from tests.production.user import User
+from tests.support.operator import NODES, OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -15,7 +15,6 @@ from typing import Final
 
 import pytest
 
-from tests.production.operator import OPS, STACK_FILE, Operator, audit_commands
 from tests.production.test_outages import PARTIES, unreachable
 from tests.production.test_services import (
     DEPLOY,
@@ -26,6 +25,7 @@ from tests.production.test_services import (
     output_of,
     templates,
 )
+from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

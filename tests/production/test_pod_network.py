@@ -21,11 +21,11 @@ from rehearsal.home import Home
 from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import why_not
 from tests.production.alerts import alerts_since, wait_for_ping
-from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP
 from tests.production.test_services import ROLLBACK, SERVICES, change, objects, output_of
 from tests.production.test_verification import expect_a_rejected_canary
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.images, pytest.mark.gate]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.production.operator import NODES, OPS, Operator
-from tests.production.user import User
+from tests.support.operator import NODES, OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

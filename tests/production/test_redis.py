@@ -13,8 +13,8 @@ from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from rehearsal.old.processes import BINARIES
 from rehearsal.tools import cache
-from tests.production.operator import OPS, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

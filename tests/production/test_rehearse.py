@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from rehearsal.home import REPOSITORY
-from tests.production.operator import NODES, STACK_FILE, Operator
+from tests.support.operator import NODES, STACK_FILE, Operator
 
 pytestmark = pytest.mark.cluster
 

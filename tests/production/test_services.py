@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import pytest
 
-from tests.production.operator import OPS, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -10,8 +10,8 @@ import yaml
 
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
-from tests.production.operator import OPS, STACK_FILE, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

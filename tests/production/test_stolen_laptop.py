@@ -14,8 +14,8 @@ import yaml
 from rehearsal import serve
 from rehearsal.environment import PASSPHRASE
 from rehearsal.home import REPOSITORY, Home
-from tests.production.operator import NODES, OPS, Operator
-from tests.production.user import User
+from tests.support.operator import NODES, OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.production.operator import OPS, Operator
 from tests.production.test_services import change
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 

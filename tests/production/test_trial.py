@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from rehearsal.home import REPOSITORY
-from tests.production.operator import OPS, Operator
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

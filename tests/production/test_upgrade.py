@@ -9,7 +9,6 @@ from typing import Final
 import pytest
 
 from rehearsal.home import REPOSITORY
-from tests.production.operator import OPS, Operator
 from tests.production.test_outages import unreachable
 from tests.production.test_services import (
     DEPLOY,
@@ -19,6 +18,7 @@ from tests.production.test_services import (
     output_of,
     templates,
 )
+from tests.support.operator import OPS, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP, fails, set_commit, small_production
 from tests.production.test_services import ROLLBACK, change, objects, output_of, templates
-from tests.production.user import User
+from tests.support.operator import OPS, Operator
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rehearsal.home import REPOSITORY
-from tests.production.operator import OPS, STACK_FILE, Operator
+from tests.support.operator import OPS, STACK_FILE, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

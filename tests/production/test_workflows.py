@@ -18,8 +18,8 @@ import pytest
 
 from rehearsal.environment import variables
 from rehearsal.home import Home
-from tests.production.operator import STACK_FILE, Operator
-from tests.runner import Runner
+from tests.support.operator import STACK_FILE, Operator
+from tests.support.workflow_runner import Runner
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

@@ -15,10 +15,10 @@ import pytest
 from rehearsal import images, serve
 from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from rehearsal.registry.gitea import PULL_TOKEN
-from tests.production.operator import OPS, Operator
 from tests.production.test_services import objects, output_of, templates
-from tests.production.user import User
-from tests.settings.sample import SSH_KEY
+from tests.support.operator import OPS, Operator
+from tests.support.sample import SSH_KEY
+from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 

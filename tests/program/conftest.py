@@ -12,8 +12,8 @@ from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
-from tests.clouds.hetzner_cloud import Running, running
-from tests.settings import sample
+from tests.support import sample
+from tests.support.hetzner_cloud import Running, running
 
 
 class UnreachableCluster(Cluster):

@@ -11,11 +11,11 @@ import pytest
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
-from tests.program.cluster_program import declared, pod, workloads
-from tests.program.recording import record
 from tests.program.test_kubernetes_network import reaches
-from tests.settings import sample
-from tests.settings.sample import GROWN, config, with_service
+from tests.support import sample
+from tests.support.declared import declared, pod, workloads
+from tests.support.recording import record
+from tests.support.sample import GROWN, config, with_service
 
 
 def container(name: str, *changes: sample.Change) -> dict[str, Any]:

@@ -9,7 +9,7 @@ import pytest
 
 from honeydue.clients import waiting
 from honeydue.kubernetes import chart_job
-from tests.program.fake_cluster import FakeCluster, pod
+from tests.support.fake_cluster import FakeCluster, pod
 
 WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 256Mi"
 

@@ -12,8 +12,8 @@ import yaml
 
 from honeydue.k3s import cloud_init
 from honeydue.k3s.cloud_init import NodeBoot, render
-from tests.golden import agrees
-from tests.program.boots import AGENT, SECRETS, boot
+from tests.support.boots import AGENT, SECRETS, boot
+from tests.support.golden import agrees
 
 GOLDEN = Path(__file__).parent / "golden" / "user-data-bootstrap.yaml"
 STEPS = ("metadata", "install", "network", "join")

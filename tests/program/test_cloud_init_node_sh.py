@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.k3s import cloud_init
-from tests.program.boots import boot
+from tests.support.boots import boot
 
 SCRIPT = Path(cloud_init.__file__).with_name("node.sh")
 NIC = "3: enp7s0    inet 10.10.1.12/32 brd 10.10.1.12 scope global dynamic enp7s0\n"

@@ -21,7 +21,7 @@ from honeydue.errors import NodeError, UnreachableError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair, issue, self_signed
-from tests.program.fake_cluster import NO_RESPONSE, FakeCluster, node, pod
+from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, node, pod
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.check_conflicts import HostClaim
 from honeydue.errors import OpsError, RefusedError
-from tests.settings import sample
+from tests.support import sample
 
 DNS, HOSTS = sample.settings().dns, sample.settings().hosts
 PANEL = "admin.myhoneydue.com"

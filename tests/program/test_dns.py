@@ -7,7 +7,7 @@ import pytest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.cloudflare.fetch_ranges import MAX_RANGES, PINNED, UnusableRangesError, checked
 from tests.program.test_whole_program import run
-from tests.settings import sample
+from tests.support import sample
 
 STANDBY = sample.config(
     "move",

@@ -10,9 +10,9 @@ from hcloud.servers import Server
 from honeydue.cloudflare.fetch_ranges import PINNED
 from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.firewall import rules
-from tests.program.recording import Recording
 from tests.program.test_whole_program import rerun, run, shows
-from tests.settings import sample
+from tests.support import sample
+from tests.support.recording import Recording
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from lightkube.resources.batch_v1 import Job
 
 from honeydue.application import job_runs
 from honeydue.errors import OpsError
-from tests.program.fake_cluster import FakeCluster, pod
+from tests.support.fake_cluster import FakeCluster, pod
 
 NO_IMAGE = {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}}
 BESIDE_A_SIDECAR = {

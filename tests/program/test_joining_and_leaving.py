@@ -19,9 +19,9 @@ from honeydue.clients.kubernetes import NAME
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
-from tests.clouds.hetzner_cloud import BASE, Running
-from tests.program.fake_cluster import NO_RESPONSE, FakeCluster, pod
-from tests.settings import sample
+from tests.support import sample
+from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
+from tests.support.hetzner_cloud import BASE, Running
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
 

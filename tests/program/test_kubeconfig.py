@@ -6,10 +6,10 @@ import pytest
 import yaml
 
 from honeydue.kubernetes import access
-from tests.program.fake_cluster import NO_RESPONSE, FakeCluster
-from tests.program.recording import Recording
 from tests.program.test_whole_program import run
-from tests.settings import sample
+from tests.support import sample
+from tests.support.fake_cluster import NO_RESPONSE, FakeCluster
+from tests.support.recording import Recording
 
 
 def test_kubeconfig_points_at_a_healthy_manager() -> None:

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from honeydue.config.hashing import keyed_hash
-from tests.program.cluster_program import declared, pod, workloads
-from tests.program.recording import Recorded
-from tests.settings import sample
+from tests.support import sample
+from tests.support.declared import declared, pod, workloads
+from tests.support.recording import Recorded
 
 
 def data(recorded: Recorded) -> dict[str, str]:

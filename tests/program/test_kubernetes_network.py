@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.program.cluster_program import declared, selects
-from tests.settings import sample
-from tests.settings.sample import GROWN
+from tests.support import sample
+from tests.support.declared import declared, selects
+from tests.support.sample import GROWN
 
 POLICY = "kubernetes:networking.k8s.io/v1:NetworkPolicy"
 

@@ -12,9 +12,9 @@ import yaml
 from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files
 from honeydue.config.redis import RedisSettings
 from honeydue.config.timeouts import UPLOAD_SECONDS
-from tests.golden import agrees
-from tests.program.cluster_program import declared, pod, selects, workloads
-from tests.settings import sample
+from tests.support import sample
+from tests.support.declared import declared, pod, selects, workloads
+from tests.support.golden import agrees
 
 HOSTS = {"api": "api.myhoneydue.com", "admin": "admin.myhoneydue.com"}
 EVERY = ["admin", "api", "redis", "worker"]

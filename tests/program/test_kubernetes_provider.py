@@ -18,7 +18,7 @@ from honeydue.kubernetes import admission
 from honeydue.kubernetes.provider import never_empty
 from honeydue.kubernetes.traefik_values import traefik_values
 from rehearsal.traffic import chart
-from tests.program.cluster_program import declared, workloads
+from tests.support.declared import declared, workloads
 
 
 def test_another_kubeconfig_replaces_nothing_and_no_preview_hides_a_dead_cluster() -> None:

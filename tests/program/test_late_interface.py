@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from honeydue.k3s import cloud_init
-from tests.program.boots import boot
 from tests.program.test_cloud_init_node_sh import Machine
+from tests.support.boots import boot
 
 pytestmark = [pytest.mark.gate, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 

@@ -17,8 +17,8 @@ from honeydue.clients import pulumi_internals as internals
 from honeydue.cloudflare.credentials import refuse_other_credentials
 from rehearsal.home import REPOSITORY
 from tests.ops.conftest import programs
-from tests.ops.production import PROJECT, environment
-from tests.program.recording import record
+from tests.support.minimal_stack import PROJECT, environment
+from tests.support.recording import record
 
 __all__ = ["programs"]
 

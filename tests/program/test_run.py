@@ -13,13 +13,13 @@ from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.store import read_history
 from tests.program.conftest import nothing
-from tests.program.production import vendor
-from tests.program.recording import Recorded, Recording
-from tests.program.steps import Steps
 from tests.program.test_whole_program import EVERYTHING, rerun, run
-from tests.release.production import PASSWORD, USERS
-from tests.settings import sample
-from tests.settings.sample import config, env, with_service
+from tests.support import sample
+from tests.support.provider_outputs import vendor
+from tests.support.recording import Recorded, Recording
+from tests.support.releases import PASSWORD, USERS
+from tests.support.sample import config, env, with_service
+from tests.support.steps import Steps
 
 MIGRATES: Final = with_service("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")

@@ -9,9 +9,9 @@ from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from honeydue.moving import standby
-from tests.program.recording import Recording
 from tests.program.test_whole_program import rerun
-from tests.settings import sample
+from tests.support import sample
+from tests.support.recording import Recording
 
 API, ADMIN = "api.myhoneydue.com", "admin.myhoneydue.com"
 

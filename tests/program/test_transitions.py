@@ -19,12 +19,12 @@ from honeydue.application.workloads import service_ports
 from honeydue.config import order, service_parsing, services
 from honeydue.config.services import PRE_DEPLOY
 from tests.program.conftest import nothing
-from tests.program.production import vendor
-from tests.program.recording import Recorded, Recording
-from tests.program.steps import Steps
 from tests.program.test_kubernetes_network import APPLE, FLANNEL, POLICY, is_open
 from tests.program.test_whole_program import rerun
-from tests.settings import sample
+from tests.support import sample
+from tests.support.provider_outputs import vendor
+from tests.support.recording import Recorded, Recording
+from tests.support.steps import Steps
 
 Services = dict[str, dict[str, Any]]
 IMAGE: Final = f"app@sha256:{'1f' * 32}"

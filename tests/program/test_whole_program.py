@@ -18,11 +18,11 @@ import pytest
 from honeydue.cloudflare import check_zone
 from honeydue.config.hashing import content_hash
 from rehearsal.home import REPOSITORY
-from tests.golden import agrees
-from tests.program.production import vendor
-from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
-from tests.program.steps import Steps
-from tests.settings import sample
+from tests.support import sample
+from tests.support.golden import agrees
+from tests.support.provider_outputs import vendor
+from tests.support.recording import SECRET, Outputs, Recorded, Recording, record
+from tests.support.steps import Steps
 
 MAIN = REPOSITORY / "__main__.py"
 PROMISE = Path(__file__).parent / "golden" / "urns.txt"

@@ -10,11 +10,11 @@ import pytest
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
-from tests.clouds.hetzner_cloud import Running
-from tests.program.recording import Recording
 from tests.program.test_dns import STANDBY
 from tests.program.test_whole_program import EVERYTHING, rerun, run
-from tests.settings import sample
+from tests.support import sample
+from tests.support.hetzner_cloud import Running
+from tests.support.recording import Recording
 
 
 @pytest.fixture

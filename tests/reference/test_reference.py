@@ -15,8 +15,8 @@ from honeydue.config import stacks
 from honeydue.config.parsing import encryption_errors
 from rehearsal.home import REPOSITORY
 from tests.reference.__main__ import DIRECTORY, FILES
-from tests.settings import sample
-from tests.settings.sample import config
+from tests.support import sample
+from tests.support.sample import config
 
 SCHEMA: Final = json.loads((DIRECTORY / "stack.schema.json").read_text())
 ENCRYPTED: Final = {"secure": "v1:abc"}

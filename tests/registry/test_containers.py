@@ -23,7 +23,7 @@ from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
 from rehearsal.tools import binaries, cache
-from tests.rehearsal.machines import machine, real_keys, user_data
+from tests.support.machines import machine, real_keys, user_data
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
 

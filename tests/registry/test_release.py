@@ -17,7 +17,7 @@ from rehearsal.home import REPOSITORY
 from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
 from tests.program.test_build import Workspace, workspace
-from tests.settings import sample
+from tests.support import sample
 
 pytestmark = pytest.mark.gate
 

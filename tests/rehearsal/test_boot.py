@@ -11,8 +11,8 @@ import pytest
 from honeydue.k3s.cloud_init import render
 from rehearsal.cluster import boot
 from rehearsal.cluster.boot import AgentConfig, BootError, Disk, ServerConfig
-from tests.program.boots import AGENT
-from tests.rehearsal.machines import machine, user_data
+from tests.support.boots import AGENT
+from tests.support.machines import machine, user_data
 
 
 def read(tmp_path: Path, text: str) -> ServerConfig:

@@ -19,7 +19,7 @@ from rehearsal import container
 from rehearsal.home import REPOSITORY, cache_folder
 from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools import binaries, cache
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root")]
 

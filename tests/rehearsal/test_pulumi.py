@@ -11,7 +11,7 @@ from honeydue.config import versions
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries
 from tests.ops.conftest import programs
-from tests.ops.production import PROJECT, environment
+from tests.support.minimal_stack import PROJECT, environment
 
 __all__ = ["programs"]
 

@@ -22,7 +22,7 @@ from honeydue.release.dangers import dangers
 from honeydue.release.history import Action
 from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
-from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited, scaled
+from tests.support.releases import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 SECRET: Final = "database.password"
 DATABASE: Final = "database.name"

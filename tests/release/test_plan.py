@@ -19,7 +19,7 @@ from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
 from honeydue.release.rollback import recovery
 from honeydue.release.summary import summarize
-from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
+from tests.support.releases import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),

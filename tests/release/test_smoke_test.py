@@ -16,7 +16,7 @@ from honeydue.clients.urls import UrlCheck
 from honeydue.errors import OpsError
 from honeydue.release import smoke_test
 from rehearsal.clouds.http import Listener
-from tests.release.production import FIRST, PASSWORD, USERS, edited, settings_of
+from tests.support.releases import FIRST, PASSWORD, USERS, edited, settings_of
 
 NOBODY = "http://127.0.0.1:9/"
 

@@ -8,8 +8,8 @@ from urllib.parse import unquote, urlsplit
 import pytest
 
 from honeydue.config import checks
-from tests.settings import sample
-from tests.settings.sample import GONE, both, config, env, with_service
+from tests.support import sample
+from tests.support.sample import GONE, both, config, env, with_service
 
 PASSWORD: Final = "p@ss/word: #100%?"
 DATABASE: Final = {"host": "pg.vendor.net", "name": "a b", "user": "me@db", "password": PASSWORD}

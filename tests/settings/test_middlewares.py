@@ -13,7 +13,7 @@ from honeydue.application.traefik_middlewares import options_of
 from honeydue.config import middlewares
 from honeydue.config.services import Middleware
 from honeydue.release import smoke_test
-from tests.settings.sample import config, problems, settings, with_service
+from tests.support.sample import config, problems, settings, with_service
 
 HEADERS: Final = {"headers": {"frameDeny": True}}
 LIMIT: Final = {"rateLimit": {"average": 5}}

@@ -13,7 +13,7 @@ import pytest
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.preset import ENVIRONMENT
-from tests.settings.sample import CONFIG, Change, config, env, settings
+from tests.support.sample import CONFIG, Change, config, env, settings
 
 SECRET: Final = "canary-Zq81LkW0"
 ODD: Final[tuple[Any, ...]] = (

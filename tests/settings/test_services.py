@@ -10,7 +10,7 @@ from honeydue.config.checks import warnings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.release.smoke_test import public_urls
-from tests.settings.sample import (
+from tests.support.sample import (
     CONFIG,
     FOREIGN,
     GONE,

@@ -19,7 +19,7 @@ from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.release.begin import load_settings
 from rehearsal.home import REPOSITORY
-from tests.settings.sample import (
+from tests.support.sample import (
     CONFIG,
     GONE,
     Change,

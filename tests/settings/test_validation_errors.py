@@ -8,7 +8,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue.config.variables import fingerprint
-from tests.settings.sample import (
+from tests.support.sample import (
     APNS_KEY,
     GONE,
     Change,

@@ -21,7 +21,7 @@ from honeydue.release.plan import Plan
 from honeydue.release.release import Release
 from honeydue.release.rollback import choose_target, plan_rollback
 from tests.program.test_whole_program import EVERYTHING
-from tests.settings import sample
+from tests.support import sample
 
 End = Literal["passes", "fails", "fails halfway", "is killed", "was broken"]
 SIGNATURE: Final = {"user": "anna@laptop", "time": "2026-12-27T03:00:00+00:00"}

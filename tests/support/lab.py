@@ -30,7 +30,7 @@ from rehearsal.fakes import ZONES, start_plugins
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.serve import control, place
 from rehearsal.tools import pulumi
-from tests.clouds.faults import RATE_LIMIT, Fault, inject
+from tests.support.vendor_faults import RATE_LIMIT, Fault, inject
 
 BLOCK: Final = 33
 """127.33.0.0/16 is below the ranges that rehearsals use, so nothing listens there."""

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from honeydue.clients.kubernetes import NAME
-from tests.program.recording import Recorded, Recording
 from tests.program.test_whole_program import EVERYTHING, run
-from tests.settings import sample
+from tests.support import sample
+from tests.support.recording import Recorded, Recording
 
 
 def declared(*changes: sample.Change) -> Recording:

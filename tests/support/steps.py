@@ -8,7 +8,7 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.errors import OpsError
-from tests.program.fake_cluster import typed
+from tests.support.fake_cluster import typed
 
 
 class Steps:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from honeydue.images.build import BuildRequest
-from tests.program.recording import Recorded
+from tests.support.recording import Recorded
 
 
 def images(resource: Recorded) -> dict[str, str]:

@@ -12,7 +12,7 @@ from honeydue.k3s.cloud_init import render
 from honeydue.k3s.pki import AUTHORITIES
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster.certificates import self_signed
-from tests.program.boots import boot
+from tests.support.boots import boot
 
 ADDRESS = "203.0.113.1"
 

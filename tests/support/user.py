@@ -13,7 +13,7 @@ import httpx
 
 from rehearsal import serve
 from rehearsal.home import Home
-from tests.production.operator import Operator
+from tests.support.operator import Operator
 
 TIMEOUT_SECONDS: Final = 300.0  # Only a stalled machine needs more than a few seconds.
 

@@ -19,7 +19,7 @@ from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Rebuild
 from rehearsal.clouds.http import Listener
-from tests.program.fake_cluster import FakeCluster
+from tests.support.fake_cluster import FakeCluster
 
 PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
 PROGRAM = """

@@ -1,0 +1,1 @@
+"""Fakes, sample data and helpers that several test directories, or the scripts, share."""
