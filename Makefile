@@ -43,7 +43,7 @@ $(VENV)/.operator $(STAMP):
 	@touch $@
 
 update: $(STAMP) ## update pinned packages, tools, images and actions, and print the changes
-	@$(BIN)/python .ci/update.py
+	@$(BIN)/python -m scripts.update
 
 ifdef ALL
 IMAGES   := 1
@@ -74,17 +74,17 @@ test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, 
 bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (45 minutes)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools images
-	@$(BIN)/python -m tests.bench
+	@$(BIN)/python -m scripts.bench
 
 drill: rehearse ## rehearse recovery from a total loss and write docs/drill.md (ten minutes)
-	@$(BIN)/python -m tests.bench.drill
+	@$(BIN)/python -m scripts.drill
 
 picture: rehearse ## regenerate the README's picture of a failed deploy
-	@$(BIN)/python -m tests.bench.picture
+	@$(BIN)/python -m scripts.picture
 
 faults: $(STAMP) ## inject faults into deploys and check recovery from each (half an hour)
 	@$(BIN)/python -m rehearsal.tools
-	@$(BIN)/python -m tests.faults
+	@$(BIN)/python -m scripts.faults
 endif
 
 test-program: $(STAMP) ## test only the Pulumi program (two minutes; needs no Go or network)
@@ -99,7 +99,7 @@ lint: $(STAMP) ## run ruff, import-linter and mypy --strict (for Linux and macOS
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
 
 reference: $(STAMP) ## regenerate docs/reference from the code
-	@$(BIN)/python -m tests.reference
+	@$(BIN)/python -m scripts.reference
 
 down: $(STAMP) ## stop the rehearsal and keep its state
 	@$(BIN)/python -m rehearsal down

@@ -124,7 +124,7 @@ def test_every_link_points_to_an_existing_page_and_heading(page: Path) -> None:
 
 def test_every_page_that_the_program_references_exists() -> None:
     sources = [REPOSITORY / "Makefile", *REPOSITORY.glob("*.yaml"), *REPOSITORY.glob("*.txt")]
-    for folder in ("honeydue", "ops", "rehearsal", "tests"):
+    for folder in ("honeydue", "ops", "rehearsal", "scripts", "tests"):
         sources += (REPOSITORY / folder).rglob("*.py")
     for source in sources:
         for named in re.findall(r"\bdocs/[\w/-]+\.md", source.read_text()):

@@ -80,7 +80,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The registry paginates its tags and requires a token."""
-    for name in (".ci/update.py", "honeydue/config/versions.py"):
+    for name in ("scripts/update.py", "honeydue/config/versions.py"):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text((REPOSITORY / name).read_text())
 
@@ -113,7 +113,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
 
     client = functools.partial(httpx.Client, transport=httpx.MockTransport(registry))
     monkeypatch.setattr("httpx.Client", client)
-    runpy.run_path(str(tmp_path / ".ci/update.py"))["update_images"]()
+    runpy.run_path(str(tmp_path / "scripts/update.py"))["update_images"]()
     written = runpy.run_path(str(tmp_path / "honeydue/config/versions.py"))
     images = [written["REDIS_IMAGE"], *written["DATABASE_IMAGES"].values()]
     for image, version in zip(images, ("8.9.1-alpine", "18.10-alpine", "0.19.10"), strict=True):
@@ -133,14 +133,14 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
     monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/some/thing")
 
     files = {
-        ".ci/update.py": (REPOSITORY / ".ci/update.py").read_text(),
+        "scripts/update.py": (REPOSITORY / "scripts/update.py").read_text(),
         ".gitea/workflows/a.yaml": f"- uses: some/thing@{'0' * 40} # v4.4.0\n",
         ".gitea/actions/setup/pulumi.sha256": "00  pulumi-v4.4.0-linux-x64.tar.gz\n",
     }
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    update = runpy.run_path(str(tmp_path / ".ci/update.py"))
+    update = runpy.run_path(str(tmp_path / "scripts/update.py"))
     update["update_actions"]()
     written = (tmp_path / ".gitea/workflows/a.yaml").read_text()
     assert written == f"- uses: some/thing@{commit} # v4.10.0\n"

@@ -10,7 +10,7 @@ import yaml
 
 from honeydue.config import stacks
 from rehearsal.home import REPOSITORY
-from tests.reference.test_reference import errors
+from tests.scripts.test_reference import errors
 from tests.support.minimal_stack import environment
 
 

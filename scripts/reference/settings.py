@@ -11,8 +11,8 @@ from honeydue.config import preset
 from honeydue.config.base import MAY_BE_OFF, as_text
 from honeydue.config.services import MountedFile, PreDeploy
 from honeydue.config.settings import Settings
-from tests.reference.markdown import page, table
-from tests.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
+from scripts.reference.markdown import page, table
+from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 
 _HEADER: Final = ("Setting", "Type", "Default", "Description")
 _TYPES: Final = {bool: "boolean", SecretStr: "secret", Any: "any", PreDeploy: "object or list"}

@@ -17,7 +17,7 @@ from honeydue.config.base import MAY_BE_OFF, Matches
 from honeydue.config.changes import ENVIRONMENT, SECRETS
 from honeydue.config.services import Middleware, MountedFile, PreDeploy, Text, Words
 from honeydue.config.settings import Settings
-from tests.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
+from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 
 Schema = dict[str, Any]
 _ENCRYPTED: Final = {"$ref": "#/definitions/encrypted"}

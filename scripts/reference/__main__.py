@@ -3,7 +3,7 @@
 from typing import Final
 
 from rehearsal.home import REPOSITORY
-from tests.reference import commands, environment, schema, settings
+from scripts.reference import commands, environment, schema, settings
 
 DIRECTORY: Final = REPOSITORY / "docs/reference"
 FILES: Final = {

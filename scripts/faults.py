@@ -1,6 +1,6 @@
 """`make faults`: injects every failure at every kind of step.
 
-python -m tests.faults [NUMBER…]       run only the failures at these indexes of FAILURES
+python -m scripts.faults [NUMBER…]       run only the failures at these indexes of FAILURES
 """
 
 from __future__ import annotations

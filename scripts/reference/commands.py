@@ -11,7 +11,7 @@ import typer
 
 from ops import cli
 from rehearsal.cli import app as rehearsal_app
-from tests.reference.markdown import page, table
+from scripts.reference.markdown import page, table
 
 
 def render() -> str:

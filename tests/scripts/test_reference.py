@@ -14,7 +14,7 @@ from jsonschema import Draft7Validator
 from honeydue.config import stacks
 from honeydue.config.parsing import encryption_errors
 from rehearsal.home import REPOSITORY
-from tests.reference.__main__ import DIRECTORY, FILES
+from scripts.reference.__main__ import DIRECTORY, FILES
 from tests.support import sample
 from tests.support.sample import config
 
@@ -52,7 +52,7 @@ def test_every_environment_variable_is_documented() -> None:
         for match in re.finditer(pattern, file.read_text())
     }
     documented = {*re.findall(r"(?m)^\| `(\w+)`", FILES["environment.md"]())}
-    assert not used - documented, "describe them in tests/reference/environment.py"
+    assert not used - documented, "describe them in scripts/reference/environment.py"
     assert not {name for name in documented - used if name.startswith("HONEYDUE_")}
 
 

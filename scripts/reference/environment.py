@@ -9,8 +9,8 @@ from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import mode, overrides
 from honeydue.config.overrides import OVERRIDES
 from honeydue.images import build
-from tests.reference.markdown import page, table
-from tests.reference.models import docstrings
+from scripts.reference.markdown import page, table
+from scripts.reference.models import docstrings
 
 _MODES: Final = {getattr(mode, name): text for name, text in docstrings(mode).items()}
 _FLAGS: Final = (mode.NO_BACKUP, mode.NO_MIGRATION, mode.NO_VERIFY, mode.IGNORE_LOCK)

@@ -1,0 +1,1 @@
+"""Maintenance scripts. Each is run by the `make` target of the same name."""
