@@ -26,7 +26,7 @@ from rehearsal.environment import STACK
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
 from rehearsal.tools.binaries import PULUMI_VERSION
-from tests.production.test_services import templates
+from tests.support.actions import templates
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 

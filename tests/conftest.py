@@ -15,9 +15,8 @@ from xdist.scheduler import LoadScopeScheduling
 from honeydue import commands
 from honeydue.clients.pulumi_internals import hide_abandoned_program
 from rehearsal.tools import binaries
-from tests.support.forge import forge, forge_home
 
-__all__ = ["forge", "forge_home"]
+pytest_plugins = ["tests.support.fixtures"]
 
 
 # A shell without job control starts background jobs with SIGINT ignored. Child processes inherit

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import re
 import shlex
 from collections.abc import Iterator
@@ -18,16 +17,8 @@ from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app
 from rehearsal.home import REPOSITORY
+from tests.support.texts import PAGES, messages
 
-WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md", "commands.md"}
-PAGES: Final = [
-    REPOSITORY / "README.md",
-    REPOSITORY / "CHANGELOG.md",
-    *sorted((REPOSITORY / ".gitea/workflows").iterdir()),
-    *sorted(
-        page for page in (REPOSITORY / "docs").rglob("*.md") if page.name not in WRITTEN_BY_MAKE
-    ),
-]
 EVERY: Final = pytest.mark.parametrize(
     "page", PAGES, ids=lambda page: str(page.relative_to(REPOSITORY))
 )
@@ -64,22 +55,6 @@ def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.Mo
             command = command.commands[words.pop(0)]
         if words:  # The docs may mention a command without its required arguments.
             command.make_context("ops", words)  # raises on unknown arguments
-
-
-def messages(source: Path) -> Iterator[str]:
-    """Collect all string literals except docstrings, with "X" for interpolated values."""
-    tree = ast.parse(source.read_text())
-    skipped: set[ast.AST] = set()
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Expr):
-            skipped.add(node.value)
-        elif isinstance(node, ast.JoinedStr):
-            skipped.update(node.values)
-            yield "".join(
-                str(part.value) if isinstance(part, ast.Constant) else "X" for part in node.values
-            )
-        elif isinstance(node, ast.Constant) and node not in skipped:
-            yield str(node.value)
 
 
 @pytest.mark.parametrize("folder", ["ops", "honeydue", "rehearsal"])

@@ -22,7 +22,7 @@ from honeydue.images.checkout import Checkout
 from ops.pulumi.stack import Stack
 from rehearsal.container import SCRIPT
 from rehearsal.home import REPOSITORY
-from tests.test_docs import PAGES, messages
+from tests.support.texts import PAGES, messages
 
 BLOCK: Final = re.compile(r"(?ms)^```sh\n(.*?)^```|^```.*?^```|^ {4}(\S[^\n]*\n)")
 """A code block for the shell: fenced, or a line that is indented."""

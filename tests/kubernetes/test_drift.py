@@ -19,10 +19,7 @@ from honeydue.clients.objects import metadata
 from honeydue.release import drift, revert
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
-from tests.program.conftest import _vendors, cloudflare, hetzner
 from tests.support.declared import declared
-
-__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -25,13 +25,10 @@ from rehearsal.cluster.clients import APPLY, Api, Refused
 from rehearsal.home import REPOSITORY
 from rehearsal.plugins.kubernetes import id_of, path_of
 from rehearsal.tools.system import dying_with_parent
-from tests.kubernetes.test_policies import Object, create, until
-from tests.program.conftest import _vendors, cloudflare, hetzner
-from tests.program.test_kubernetes_network import APPLE, NODE, reaches
 from tests.support import sample
+from tests.support.cluster_objects import Object, create, until
 from tests.support.declared import declared, pod, workloads
-
-__all__ = ["_vendors", "cloudflare", "hetzner"]
+from tests.support.network_policies import APPLE, NODE, reaches
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

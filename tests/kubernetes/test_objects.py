@@ -8,10 +8,7 @@ import pytest
 
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
-from tests.program.conftest import _vendors, cloudflare, hetzner
 from tests.support.declared import declared
-
-__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

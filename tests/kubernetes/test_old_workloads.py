@@ -24,7 +24,7 @@ from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
 from honeydue.release import old_workloads
-from tests.kubernetes.test_policies import until
+from tests.support.cluster_objects import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

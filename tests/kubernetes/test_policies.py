@@ -2,82 +2,35 @@
 
 from __future__ import annotations
 
-import itertools
 import re
-import time
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
 from honeydue.kubernetes.admission_policy import binding, policy
 from rehearsal.cluster.clients import APPLY, Api, Refused
+from tests.support.cluster_objects import (
+    VERSIONS,
+    Object,
+    create,
+    images_of,
+    manifest_of,
+    until,
+)
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
-Object = dict[str, Any]
 
 OWN: Final = "gitea.treytartt.com/admin/honeydue"
 DIGEST: Final = "@sha256:" + "0123456789abcdef" * 4
 API: Final = f"{OWN}-api{DIGEST}"
 ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"
-VERSIONS: Final = {"Pod": "v1", "ReplicationController": "v1", "Job": "batch/v1"} | {
-    kind: "apps/v1" for kind in ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
-}
-
-_numbers = itertools.count(1)
-
-
-def until(condition: Callable[[], object], seconds: float = 600) -> None:
-    limit = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < limit, f"not within {seconds} s"
-        time.sleep(0.1)
-
-
-def manifest_of(kind: str, *images: str, namespace: str = "default", **more: Any) -> Object:
-    """Build a manifest. `more` holds extra fields for the pod."""
-    name = f"{kind.lower()}-{next(_numbers)}"
-    containers = [{"name": f"c{number}", "image": image} for number, image in enumerate(images)]
-    spec: Object = {"containers": containers, **more}
-    if kind != "Pod":
-        labels = {"app": name}
-        spec = {"template": {"metadata": {"labels": labels}, "spec": spec}}
-        if VERSIONS[kind] == "apps/v1":
-            spec["selector"] = {"matchLabels": labels}
-        if kind == "Job":
-            spec["template"]["spec"]["restartPolicy"] = "Never"
-    metadata = {"name": name, "namespace": namespace}
-    return {"apiVersion": VERSIONS[kind], "kind": kind, "metadata": metadata, "spec": spec}
 
 
 def cron_job(image: str) -> Object:
     job = manifest_of("Job", image)
     spec = {"schedule": "0 3 1 1 *", "jobTemplate": {"spec": job["spec"]}}
     return {**job, "kind": "CronJob", "spec": spec}
-
-
-def path(item: Object) -> str:
-    version, about = item["apiVersion"], item["metadata"]
-    root = "apis" if "/" in version else "api"
-    return f"/{root}/{version}/namespaces/{about['namespace']}/{item['kind'].lower()}s"
-
-
-def create(api: Api, item: Object, query: str = "") -> str:
-    """Create the object and return its API path."""
-    api.call("POST", path(item) + query, item)
-    return f"{path(item)}/{item['metadata']['name']}"
-
-
-def images_of(api: Api, owner: str) -> list[str]:
-    """Return the images of the pods that are not terminating."""
-    name = owner.rpartition("/")[2]
-    pods = api.call("GET", f"/api/v1/pods?labelSelector=app={name}")["items"]
-    return [
-        pod["spec"]["containers"][0]["image"]
-        for pod in pods
-        if "deletionTimestamp" not in pod["metadata"]
-    ]
 
 
 def enforce(api: Api) -> None:

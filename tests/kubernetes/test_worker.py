@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.kubernetes.manifests import strategy
 from rehearsal.cluster.clients import Api
-from tests.kubernetes.test_policies import create, images_of, manifest_of, until
+from tests.support.cluster_objects import create, images_of, manifest_of, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 

@@ -11,17 +11,7 @@ import pytest
 from honeydue.clients import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
-from rehearsal.home import Home
-from rehearsal.tools import pulumi
 from tests.support.minimal_stack import Production, environment
-
-
-@pytest.fixture(scope="session")
-def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Provide a directory that contains the real `pulumi` binary."""
-    home = Home(tmp_path_factory.mktemp("home"))
-    pulumi.install(home)
-    return home.programs
 
 
 @pytest.fixture(scope="session")

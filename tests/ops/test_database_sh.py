@@ -24,12 +24,10 @@ from rehearsal.home import REPOSITORY
 from rehearsal.kubelet.network import splice
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, path
-from tests.program.conftest import _vendors, cloudflare, hetzner
 from tests.support.declared import declared
 
 pytestmark = pytest.mark.gate
 
-__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 SCRIPT: Final = REPOSITORY / "honeydue/application/database.sh"
 BOOK: Final = REPOSITORY / "docs/book/14-backups-and-restores.md"

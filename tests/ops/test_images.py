@@ -17,9 +17,8 @@ from honeydue.release.pruning import prune_images
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
-from tests.release.test_plan import after
 from tests.support.fake_cluster import FakeCluster
-from tests.support.releases import FIRST, settings_of
+from tests.support.releases import FIRST, after, settings_of
 
 CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 

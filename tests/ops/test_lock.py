@@ -5,13 +5,11 @@ from __future__ import annotations
 import json
 import os
 from contextlib import suppress
-from datetime import UTC, datetime
-from typing import Any
 from unittest import mock
 
 import pytest
 
-from honeydue.clients.lock import NAME, current
+from honeydue.clients.lock import current
 from honeydue.errors import OpsError
 from ops import cli
 from ops.cluster import lock
@@ -19,17 +17,7 @@ from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
-from tests.support.minimal_stack import Production, skip_preflight
-
-
-def hold_lock(production: Production, **by: Any) -> None:
-    """Simulate another command that is still running."""
-    who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
-    config_map = {
-        "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
-        "data": {"by": json.dumps(who)},
-    }
-    production.cluster.others[f"configmaps/{NAME}"] = config_map
+from tests.support.minimal_stack import Production, hold_lock, skip_preflight
 
 
 def test_held_lock_stops_every_change(production: Production) -> None:

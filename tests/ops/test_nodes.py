@@ -25,8 +25,8 @@ from ops.commands import nodes
 from ops.commands.nodes import replace, restart, upgrade
 from ops.pulumi.settings import K3S, StackSettings
 from rehearsal.clouds.k3s import RELEASES
-from tests.ops.test_deploy import FakeStack
 from tests.support.fake_cluster import HEALTHY, NO_RESPONSE, FakeCluster, node, pod
+from tests.support.fake_stack import FakeStack
 from tests.support.hetzner_cloud import BASE, TOKEN, Running, running
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]

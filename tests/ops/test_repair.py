@@ -16,8 +16,7 @@ from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
 from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
-from tests.ops.test_lock import hold_lock
-from tests.support.minimal_stack import Production, skip_preflight
+from tests.support.minimal_stack import Production, hold_lock, skip_preflight
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 

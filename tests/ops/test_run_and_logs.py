@@ -19,13 +19,10 @@ from ops import cli
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.cluster.one_off import OneOff
 from ops.commands.run import pod_for
-from tests.program.conftest import _vendors, cloudflare, hetzner
 from tests.support.declared import pod, workloads
 from tests.support.fake_cluster import pod as running_pod
 from tests.support.fake_cluster import typed
 from tests.support.minimal_stack import Production
-
-__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 
 def line(time: str, text: str) -> bytes:

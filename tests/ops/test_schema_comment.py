@@ -10,8 +10,8 @@ import yaml
 
 from honeydue.config import stacks
 from rehearsal.home import REPOSITORY
-from tests.scripts.test_reference import errors
 from tests.support.minimal_stack import environment
+from tests.support.stack_schema import errors
 
 
 @pytest.mark.parametrize("source", ["Pulumi.prod.yaml", "examples/Pulumi.trial.yaml"])

@@ -13,11 +13,10 @@ from honeydue.errors import OpsError
 from honeydue.release import drift
 from ops.cluster.losses import Losses
 from ops.status import checks, health
-from tests.ops.test_diagnosis import crash
-from tests.ops.test_lock import hold_lock
 from tests.support.fake_cluster import NO_RESPONSE, typed
 from tests.support.hetzner_cloud import BASE, TOKEN, running
-from tests.support.minimal_stack import Production
+from tests.support.minimal_stack import Production, hold_lock
+from tests.support.pod_statuses import crash
 
 QUERY_HETZNER = Losses.of
 

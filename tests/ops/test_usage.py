@@ -10,8 +10,7 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.kubernetes.manifests import labels
 from ops.status import usage
-from tests.program.test_cloud_init import k3s
-from tests.support.boots import boot
+from tests.support.boots import boot, k3s
 from tests.support.fake_cluster import typed
 
 GB, MIB = 10**9, 2**20

@@ -9,15 +9,20 @@ import time
 import httpx
 import pytest
 
-from tests.production.test_incidents import available, paste
-from tests.production.test_plain_pulumi import UP, set_commit
-from tests.production.test_services import ROLLBACK, output_of
+from tests.support.actions import (
+    KUBECTL,
+    ROLLBACK,
+    SET,
+    UP,
+    available,
+    output_of,
+    paste,
+    set_commit,
+)
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
 from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
-KUBECTL = ("kubectl", "-n", "honeydue")
-SET = ("pulumi", "config", "set", "--path")
 
 
 def advice(operator: Operator) -> list[str]:

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.production.alerts import wait_for_ping
-from tests.production.test_plain_pulumi import KUBECTL, SET
+from tests.support.actions import KUBECTL, SET
 from tests.support.operator import OPS, STACK_FILE, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]

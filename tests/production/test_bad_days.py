@@ -16,14 +16,13 @@ import pytest
 from honeydue.clients.waiting import wait_until
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
-from tests.production.test_plain_pulumi import set_commit
+from tests.support.actions import SET, set_commit
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
 from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 
 REBUILD: Final = "ops rebuild --yes --stack rehearsal"
-SET: Final = ("pulumi", "config", "set", "--path")
 
 
 @dataclass

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.actions import SET
 from tests.support.operator import Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
-SET = ("pulumi", "config", "set", "--path")
 
 
 def test_a_new_token_overwrites_a_manually_edited_secret(operator: Operator) -> None:

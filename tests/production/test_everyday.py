@@ -17,7 +17,7 @@ import yaml
 
 from rehearsal.home import REPOSITORY
 from rehearsal.tools.binaries import traefik_drops_queries
-from tests.production.test_services import (
+from tests.support.actions import (
     DEPLOY,
     ROLLBACK,
     SERVICES,
@@ -25,6 +25,7 @@ from tests.production.test_services import (
     commit_web,
     objects,
     output_of,
+    set_secret,
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator
@@ -39,11 +40,6 @@ PSQL: Final = (*OPS, "database", "psql")
 USERS: Final = "anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="  # Her password is "secret".
 ANNA: Final = {"Authorization": f"Basic {base64.b64encode(b'anna:secret').decode()}"}
 API, ADMIN = "api.honeydue.test", "admin.honeydue.test"
-
-
-def set_secret(operator: Operator, name: str, value: str) -> None:
-    words = ("pulumi", "config", "set", "--secret", "--path", f"honeydue:secrets.{name}")
-    operator.must(*words, typed=value)
 
 
 def runs(operator: Operator) -> list[str]:

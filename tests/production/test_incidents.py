@@ -8,21 +8,26 @@ from __future__ import annotations
 import base64
 import json
 import re
-import shlex
 from collections.abc import Iterator
 
 import pytest
 
 from rehearsal.database import Postgres
 from rehearsal.home import Home
-from tests.production.test_plain_pulumi import KUBECTL, SET, UP, set_commit, small_production
-from tests.production.test_services import (
+from tests.support.actions import (
     DEPLOY,
+    KUBECTL,
     ROLLBACK,
+    SET,
+    UP,
+    available,
     change,
     migrations,
     objects,
     output_of,
+    paste,
+    set_commit,
+    small_production,
     templates,
 )
 from tests.support.operator import OPS, Operator
@@ -40,22 +45,6 @@ def _restore_after_failure() -> None:
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     yield from small_production(tmp_path_factory.mktemp("incidents"), api_replicas=1)
-
-
-def paste(operator: Operator, pattern: str, text: str) -> str:
-    """Run each command that the pattern finds in the text, confirming its prompt."""
-    commands = re.findall(pattern, text)
-    assert commands, text
-    output = ""
-    for command in commands:
-        words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
-        prompts = command.startswith(("ops", "pulumi up"))
-        output += output_of(operator, *words, *(["--yes"] if prompts else []))
-    return output
-
-
-def available(operator: Operator, name: str) -> int:
-    return int(objects(operator, "deployments")[name]["status"].get("availableReplicas", 0))
 
 
 def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: Operator) -> None:

@@ -10,12 +10,12 @@ from datetime import datetime
 import pytest
 
 from rehearsal.database import NAME, Postgres
+from tests.support.actions import SET
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
 pytestmark = pytest.mark.cluster
 
-SET = ("pulumi", "config", "set", "--path")
 DATABASE = (*OPS, "database")
 
 

@@ -18,9 +18,9 @@ from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.service import why_not
 from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
-from tests.production.test_everyday import USERS, set_secret
-from tests.production.test_services import DEPLOY, SERVICES, change, output_of, templates
+from tests.support.actions import DEPLOY, SERVICES, change, output_of, set_secret, templates
 from tests.support.operator import OPS, Operator
+from tests.support.releases import USERS
 from tests.support.user import User
 
 pytestmark = [pytest.mark.images, pytest.mark.long]

@@ -10,29 +10,29 @@ import re
 import shlex
 import signal
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Final
 
 import pytest
 
-from tests.production.test_outages import PARTIES, unreachable
-from tests.production.test_services import (
+from tests.production.outages import PARTIES, unreachable
+from tests.support.actions import (
     DEPLOY,
+    KUBECTL,
+    PREVIEW,
     ROLLBACK,
+    SET,
+    UP,
     change,
+    fails,
     migrations,
     objects,
     output_of,
+    set_commit,
+    small_production,
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
-
-UP: Final = ("pulumi", "up", "--yes", "--skip-preview", "--non-interactive", "--suppress-outputs")
-PREVIEW: Final = ("pulumi", "preview")
-SET: Final = ("pulumi", "config", "set", "--path")
-KUBECTL: Final = ("kubectl", "-n", "honeydue")
 
 
 @pytest.fixture(autouse=True)
@@ -43,34 +43,6 @@ def _restore_after_failure() -> None:
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     yield from small_production(tmp_path_factory.mktemp("plain"), api_replicas=2)
-
-
-def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
-    """Yield a rehearsal with one node."""
-    operator = Operator.in_folder(folder)
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
-    change(operator, {"api": {"replicas": api_replicas}, "admin": {"replicas": 1}})
-    try:
-        result = operator.rehearsal()
-        assert result.code == 0, result.text
-        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Fake", result.out)
-        yield operator
-    finally:
-        operator.rehearsal("reset")
-
-
-def set_commit(operator: Operator, *behaviour: str) -> None:
-    operator.must("pulumi", "config", "set", "honeydue:release", operator.behave(*behaviour))
-
-
-def fails(operator: Operator) -> str:
-    """Run an `up` that is recorded as failed, and leaves no pending operation."""
-    count = len(operator.revisions())
-    text = output_of(operator, *UP, code=1)
-    assert "Traceback" not in text
-    assert [revision["status"] for revision in operator.revisions()[count:]] == ["failed"]
-    assert "pending_operations" not in operator.must("pulumi", "stack", "export")
-    return text
 
 
 def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migrating(

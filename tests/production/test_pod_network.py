@@ -21,9 +21,17 @@ from rehearsal.home import Home
 from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import why_not
 from tests.production.alerts import alerts_since, wait_for_ping
-from tests.production.test_plain_pulumi import KUBECTL, SET, UP
-from tests.production.test_services import ROLLBACK, SERVICES, change, objects, output_of
-from tests.production.test_verification import expect_a_rejected_canary
+from tests.support.actions import (
+    KUBECTL,
+    ROLLBACK,
+    SERVICES,
+    SET,
+    UP,
+    change,
+    expect_a_rejected_canary,
+    objects,
+    output_of,
+)
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 

@@ -13,12 +13,12 @@ from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from rehearsal.old.processes import BINARIES
 from rehearsal.tools import cache
+from tests.support.actions import KUBECTL
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-KUBECTL: Final = ("kubectl", "--namespace=honeydue")
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
 OLD: Final = "v1.36.5+k3s1"
 

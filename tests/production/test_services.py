@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
 
+from tests.support.actions import (
+    DEPLOY,
+    ROLLBACK,
+    SERVICES,
+    change,
+    commit_web,
+    output_of,
+    templates,
+)
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-SERVICES: Final = "honeydue:services"
-DEPLOY, ROLLBACK = (*OPS, "deploy", "--yes"), (*OPS, "rollback", "--yes")
 AGENT: Final = {
     "image": f"victoriametrics/vmagent:v1.130.0@sha256:{'1f' * 32}",
     "calls": ["api"],
@@ -53,41 +59,6 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
         yield operator
     finally:
         operator.rehearsal("reset")
-
-
-def commit_web(operator: Operator, text: str) -> None:
-    (operator.checkout / "../web/Dockerfile").write_text(f"FROM scratch\n# {text}\n")
-    git = ("git", "-C", "../web", "-c", "user.name=test", "-c", "user.email=test@honeydue.test")
-    operator.must(*git, "add", "Dockerfile")
-    operator.must(*git, "commit", "--quiet", "--no-gpg-sign", "--message", text)
-
-
-def change(operator: Operator, services: dict[str, Any]) -> None:
-    operator.edit(
-        SERVICES, lambda old: old | {name: old.get(name, {}) | services[name] for name in services}
-    )
-
-
-def objects(operator: Operator, kind: str) -> dict[str, Any]:
-    listed = json.loads(operator.must("kubectl", "-n", "honeydue", "get", kind, "--output=json"))
-    return {item["metadata"]["name"]: item for item in listed["items"]}
-
-
-def templates(operator: Operator) -> dict[str, Any]:
-    deployments = objects(operator, "deployments")
-    return {name: deployments[name]["spec"]["template"] for name in deployments}
-
-
-def migrations(operator: Operator) -> set[str]:
-    jobs = objects(operator, "jobs")
-    return {jobs[name]["metadata"]["uid"] for name in jobs if "pre-deploy" in name}
-
-
-def output_of(operator: Operator, *command: str, code: int = 0) -> str:
-    result = operator.run(*command)
-    print(f"$ {' '.join(command)}\n{result.text}", flush=True)
-    assert result.code == code
-    return result.text
 
 
 @pytest.mark.parametrize("names", ["web", "agent migration files wishes"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.production.test_services import change
+from tests.support.actions import change
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 

@@ -9,15 +9,8 @@ from typing import Final
 import pytest
 
 from rehearsal.home import REPOSITORY
-from tests.production.test_outages import unreachable
-from tests.production.test_services import (
-    DEPLOY,
-    ROLLBACK,
-    change,
-    migrations,
-    output_of,
-    templates,
-)
+from tests.production.outages import unreachable
+from tests.support.actions import DEPLOY, ROLLBACK, change, migrations, output_of, templates
 from tests.support.operator import OPS, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]

@@ -12,8 +12,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.production.test_plain_pulumi import KUBECTL, SET, UP, fails, set_commit, small_production
-from tests.production.test_services import ROLLBACK, change, objects, output_of, templates
+from tests.support.actions import (
+    KUBECTL,
+    ROLLBACK,
+    SET,
+    UP,
+    change,
+    expect_a_rejected_canary,
+    fails,
+    objects,
+    output_of,
+    set_commit,
+    small_production,
+    templates,
+)
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
@@ -28,20 +40,6 @@ def _restore_after_failure() -> None:
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     yield from small_production(tmp_path_factory.mktemp("verification"), api_replicas=3)
-
-
-def expect_a_rejected_canary(operator: Operator, path: str) -> str:
-    """Run `up` while a user sends three requests a second. Return its output."""
-    user, pods = User(operator), templates(operator)
-    with user.requesting([f"{path}?token=in-the-query"], per_second=3) as statuses:
-        text = fails(operator)
-    print(statuses.count(500), "of", len(statuses), "requests failed")
-    assert re.search(rf"(?s)the canary was rejected.*\d+ failed: {path}\n +\| ", text)
-    assert "in-the-query" not in text
-    assert 3 <= len(statuses) - statuses.count(200) <= 15
-    assert templates(operator) == pods
-    assert {user.request("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
-    return text
 
 
 def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(

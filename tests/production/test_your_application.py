@@ -15,7 +15,7 @@ import pytest
 from rehearsal import images, serve
 from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from rehearsal.registry.gitea import PULL_TOKEN
-from tests.production.test_services import objects, output_of, templates
+from tests.support.actions import objects, output_of, templates
 from tests.support.operator import OPS, Operator
 from tests.support.sample import SSH_KEY
 from tests.support.user import User

@@ -11,9 +11,9 @@ import pytest
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
-from tests.program.test_kubernetes_network import reaches
 from tests.support import sample
 from tests.support.declared import declared, pod, workloads
+from tests.support.network_policies import reaches
 from tests.support.recording import record
 from tests.support.sample import GROWN, config, with_service
 

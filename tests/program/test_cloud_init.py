@@ -5,28 +5,17 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
 
 from honeydue.k3s import cloud_init
 from honeydue.k3s.cloud_init import NodeBoot, render
-from tests.support.boots import AGENT, SECRETS, boot
+from tests.support.boots import AGENT, SECRETS, boot, files, k3s
 from tests.support.golden import agrees
 
 GOLDEN = Path(__file__).parent / "golden" / "user-data-bootstrap.yaml"
 STEPS = ("metadata", "install", "network", "join")
-
-
-def files(node: NodeBoot) -> dict[str, dict[str, str]]:
-    return {entry["path"]: entry for entry in yaml.safe_load(render(node))["write_files"]}
-
-
-def k3s(node: NodeBoot) -> dict[str, Any]:
-    parsed = yaml.safe_load(files(node)["/etc/rancher/k3s/config.yaml"]["content"])
-    assert isinstance(parsed, dict)
-    return parsed
 
 
 def test_bootstrap_node_user_data_matches_the_golden_file(monkeypatch: pytest.MonkeyPatch) -> None:

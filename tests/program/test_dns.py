@@ -6,19 +6,12 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.cloudflare.fetch_ranges import MAX_RANGES, PINNED, UnusableRangesError, checked
-from tests.program.test_whole_program import run
-from tests.support import sample
-
-STANDBY = sample.config(
-    "move",
-    {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "workers": {"worker": "worker"}},
-)
+from tests.support.program import run
+from tests.support.sample import STANDBY
 
 
-def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    records = [resource.inputs for resource in run(monkeypatch).all("DnsRecord")]
+def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node() -> None:
+    records = [resource.inputs for resource in run().all("DnsRecord")]
     assert all(record["proxied"] for record in records)
     actual = {(record["name"], record["type"], record["content"]) for record in records}
     assert actual == {
@@ -35,7 +28,7 @@ def test_standby_does_not_affect_users_of_the_old_cluster(
     """The old cluster's worker still sends reminders, so a second worker would duplicate them."""
     hosts = {"api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com"}
     monkeypatch.setattr(Cloudflare, "records", lambda _: [])
-    recording = run(monkeypatch, STANDBY)
+    recording = run(STANDBY)
     records = {record.inputs["name"] for record in recording.all("DnsRecord")}
     assert len(records) == 3
     assert not records & hosts
@@ -45,15 +38,13 @@ def test_standby_does_not_affect_users_of_the_old_cluster(
         for service in ("api", "worker", "admin")
     }
     assert replicas == {"api": 3, "worker": 0, "admin": 2}
-    urns = {resource.urn for resource in run(monkeypatch)}
+    urns = {resource.urn for resource in run()}
     assert {resource.urn for resource in recording} <= urns, "the move replaces nothing"
 
 
-def test_a_record_is_deleted_before_its_server_and_survives_its_replacement(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_record_is_deleted_before_its_server_and_survives_its_replacement() -> None:
     """Pulumi orders deletions by direct dependencies, and propagates replacements via inputs."""
-    recording = run(monkeypatch)
+    recording = run()
     servers = {server.urn: server.name for server in recording.all("Server")}
     for record in recording.all("DnsRecord"):
         direct = [servers[urn] for urn in record.depends_on if urn in servers]

@@ -10,14 +10,16 @@ from hcloud.servers import Server
 from honeydue.cloudflare.fetch_ranges import PINNED
 from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.firewall import rules
-from tests.program.test_whole_program import rerun, run, shows
 from tests.support import sample
+from tests.support.program import rerun, run, shows
 from tests.support.recording import Recording
+
+pytestmark = pytest.mark.usefixtures("vendors")
 
 
 @pytest.fixture
-def production(monkeypatch: pytest.MonkeyPatch) -> Recording:
-    return run(monkeypatch)
+def production() -> Recording:
+    return run()
 
 
 def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
@@ -51,11 +53,9 @@ def test_server_ignores_changes_of_image_type_location_and_user_data(production:
             assert not needs & {key.urn, *others}, name
 
 
-def test_only_a_protected_server_has_the_hook_that_destroy_refuses(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_only_a_protected_server_has_the_hook_that_destroy_refuses() -> None:
     def with_hooks(*changes: sample.Change) -> set[str]:
-        requests = run(monkeypatch, *changes).requests
+        requests = run(*changes).requests
         return {
             request["name"] for request in requests if request.get("hooks", {}).get("beforeDelete")
         }
@@ -88,14 +88,12 @@ def test_a_server_starts_behind_its_firewall_and_hetzner_mails_no_password(
         assert server.inputs["networks"][0]["aliasIps"] == [], "or each `up` changes it"
 
 
-def test_only_the_first_node_of_a_new_cluster_bootstraps_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_only_the_first_node_of_a_new_cluster_bootstraps_it() -> None:
     def bootstrap_nodes(recording: Recording) -> list[str]:
         servers = recording.all("Server")
         return [server.name for server in servers if "FOUNDER=true\n" in server.inputs["userData"]]
 
-    assert bootstrap_nodes(run(monkeypatch)) == ["honeydue-1"]
+    assert bootstrap_nodes(run()) == ["honeydue-1"]
 
 
 def test_new_manager_may_join_through_a_leaving_one(
@@ -115,10 +113,9 @@ def test_new_manager_may_join_through_a_leaving_one(
     assert "FOUNDER=false\n" in server.inputs["userData"]
 
 
-def test_an_agent_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_agent_gets_no_key_of_the_cluster() -> None:
     names = [{"name": f"honeydue-{number}"} for number in (1, 2, 3)]
     recording = run(
-        monkeypatch,
         sample.config("cluster.nodes", [*names, {"name": "honeydue-4", "role": "agent"}]),
     )
     texts = {server.name: server.inputs["userData"] for server in recording.all("Server")}

@@ -6,9 +6,9 @@ import pytest
 import yaml
 
 from honeydue.kubernetes import access
-from tests.program.test_whole_program import run
 from tests.support import sample
 from tests.support.fake_cluster import NO_RESPONSE, FakeCluster
+from tests.support.program import run
 from tests.support.recording import Recording
 
 
@@ -19,8 +19,8 @@ def test_kubeconfig_points_at_a_healthy_manager() -> None:
     assert access.first_healthy(servers, {}) == "honeydue-1", "nobody answers"
 
 
-def with_people(monkeypatch: pytest.MonkeyPatch, **people: int) -> Recording:
-    return run(monkeypatch, sample.config("kubeconfigs", people))
+def with_people(**people: int) -> Recording:
+    return run(sample.config("kubeconfigs", people))
 
 
 def authorized_groups(recording: Recording) -> dict[str, str]:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from honeydue.k3s import cloud_init
-from tests.program.test_cloud_init_node_sh import Machine
 from tests.support.boots import boot
+from tests.support.node_script import Machine
 
 pytestmark = [pytest.mark.gate, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 

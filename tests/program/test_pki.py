@@ -5,16 +5,13 @@ from __future__ import annotations
 import base64
 import hashlib
 
-import pytest
 import yaml
 
-from tests.program.test_whole_program import run
+from tests.support.program import run
 
 
-def test_each_nodes_token_contains_the_hash_of_its_ca_file(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    for server in run(monkeypatch).all("Server"):
+def test_each_nodes_token_contains_the_hash_of_its_ca_file() -> None:
+    for server in run().all("Server"):
         written = yaml.safe_load(server.inputs["userData"])["write_files"]
         files = {path["path"]: path["content"] for path in written}
         ca = base64.b64decode(files["/var/lib/rancher/k3s/server/tls/server-ca.crt"])
@@ -22,10 +19,8 @@ def test_each_nodes_token_contains_the_hash_of_its_ca_file(
         assert token.startswith(f"K10{hashlib.sha256(ca).hexdigest()}::server:")
 
 
-def test_no_plan_deletes_or_regenerates_a_cluster_key(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    keys = [resource for resource in run(monkeypatch) if "honeydue:k3s:Pki$" in resource.urn]
+def test_no_plan_deletes_or_regenerates_a_cluster_key() -> None:
+    keys = [resource for resource in run() if "honeydue:k3s:Pki$" in resource.urn]
     assert len(keys) >= 15
     for declared_key in keys:
         assert declared_key.protect, declared_key.name

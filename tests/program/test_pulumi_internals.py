@@ -16,11 +16,8 @@ from pulumi import automation
 from honeydue.clients import pulumi_internals as internals
 from honeydue.cloudflare.credentials import refuse_other_credentials
 from rehearsal.home import REPOSITORY
-from tests.ops.conftest import programs
 from tests.support.minimal_stack import PROJECT, environment
 from tests.support.recording import record
-
-__all__ = ["programs"]
 
 INTERNAL = re.compile(
     r"\.future\(|\.is_known\(|with_unknowns|pulumi[./]runtime(?!\.is_dry_run)|pulumi\._"

@@ -12,14 +12,15 @@ from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.store import read_history
-from tests.program.conftest import nothing
-from tests.program.test_whole_program import EVERYTHING, rerun, run
 from tests.support import sample
+from tests.support.program import nothing, rerun, run
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, Recording
 from tests.support.releases import PASSWORD, USERS
-from tests.support.sample import config, env, with_service
+from tests.support.sample import EVERYTHING, config, env, with_service
 from tests.support.steps import Steps
+
+pytestmark = pytest.mark.usefixtures("vendors")
 
 MIGRATES: Final = with_service("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
@@ -37,7 +38,7 @@ def history_of(recording: Recording) -> History:
 
 def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -> Recording:
     """Run a second release. As with `--exclude`, `left_out` keeps its old outputs."""
-    before = run(monkeypatch, EVERYTHING, MIGRATES)
+    before = run(EVERYTHING, MIGRATES)
 
     def on_create(resource: Recorded) -> Mapping[str, Any]:
         if not resource.custom:
@@ -126,13 +127,11 @@ def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPat
         with_service("api", hosts=["www", "api"]),
     ],
 )
-def test_the_summary_lists_services_whose_pod_templates_change(
-    monkeypatch: pytest.MonkeyPatch, change: sample.Change
-) -> None:
-    before = run(monkeypatch, EVERYTHING)
+def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Change) -> None:
+    before = run(EVERYTHING)
     changed = {
         new.inputs["metadata"]["name"]
-        for new in run(monkeypatch, EVERYTHING, change).all("Deployment")
+        for new in run(EVERYTHING, change).all("Deployment")
         if new.inputs["spec"]["template"] != before.named(new.name).inputs["spec"]["template"]
     }
     assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
@@ -142,15 +141,13 @@ def test_a_password_comes_before_its_route_which_keeps_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Middlewares, "_validate", nothing)
-    guarded = run(
-        monkeypatch, with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS)
-    )
+    guarded = run(with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
     middleware = guarded.one("Middleware")
     users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])
     assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
     assert {middleware.urn, users.urn} <= guarded.closure(route)
-    assert run(monkeypatch).named(route.name)
+    assert run().named(route.name)
 
 
 @pytest.mark.parametrize(
@@ -160,7 +157,7 @@ def test_a_password_comes_before_its_route_which_keeps_its_name(
 def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
     monkeypatch: pytest.MonkeyPatch, written: int, expected: tuple[str, str]
 ) -> None:
-    before = run(monkeypatch, EVERYTHING, MIGRATES)
+    before = run(EVERYTHING, MIGRATES)
     checkpoints = [one for one in release(monkeypatch, Steps()) if one.name.startswith("revision-")]
     history = read_history(map(vars, [*before, *checkpoints[:written]]))
     first, second = history.revisions

@@ -9,9 +9,11 @@ from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from honeydue.moving import standby
-from tests.program.test_whole_program import rerun
 from tests.support import sample
+from tests.support.program import rerun
 from tests.support.recording import Recording
+
+pytestmark = pytest.mark.usefixtures("vendors")
 
 API, ADMIN = "api.myhoneydue.com", "admin.myhoneydue.com"
 

@@ -18,13 +18,14 @@ from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.application.workloads import service_ports
 from honeydue.config import order, service_parsing, services
 from honeydue.config.services import PRE_DEPLOY
-from tests.program.conftest import nothing
-from tests.program.test_kubernetes_network import APPLE, FLANNEL, POLICY, is_open
-from tests.program.test_whole_program import rerun
 from tests.support import sample
+from tests.support.network_policies import APPLE, FLANNEL, POLICY, is_open
+from tests.support.program import nothing, rerun
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, Recording
 from tests.support.steps import Steps
+
+pytestmark = pytest.mark.usefixtures("vendors")
 
 Services = dict[str, dict[str, Any]]
 IMAGE: Final = f"app@sha256:{'1f' * 32}"

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import base64
 import json
-import re
-import runpy
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,67 +14,24 @@ import pytest
 
 from honeydue.cloudflare import check_zone
 from honeydue.config.hashing import content_hash
-from rehearsal.home import REPOSITORY
 from tests.support import sample
 from tests.support.golden import agrees
+from tests.support.program import MAIN, rerun, run, shows
 from tests.support.provider_outputs import vendor
-from tests.support.recording import SECRET, Outputs, Recorded, Recording, record
-from tests.support.steps import Steps
+from tests.support.recording import SECRET, Recorded
+from tests.support.sample import EVERYTHING
 
-MAIN = REPOSITORY / "__main__.py"
+pytestmark = pytest.mark.usefixtures("vendors")
+
 PROMISE = Path(__file__).parent / "golden" / "urns.txt"
 IRREPLACEABLE = ("hcloud:index/server:", "hcloud:index/primaryIp:", "tls:", "random:")
 
-# Everything that the program can declare.
-EVERYTHING = sample.both(
-    sample.config("dns.ssl", "strict"),
-    sample.config("dns.adminEmails", ["me@myhoneydue.com"]),
-    sample.config("dns.adminHosts", ["admin"]),
-    sample.config(
-        "database.backups",
-        {
-            **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "database"},
-            **{"accessKey": "sample-dumps-access-key", "secretKey": "sample-dumps-secret-key"},
-            "password": "sample-Zt5yR8uL1qWn4xKc7vBm2sGh9dJf6pAe3oTi0wQzNb5r",
-        },
-    ),
-)
 
-RECORDED: dict[tuple[sample.Change, ...], Recording] = {}
-
-
-def run(monkeypatch: pytest.MonkeyPatch, *changes: sample.Change) -> Recording:
-    """Run the program. Cached, because each run takes two seconds."""
-    if changes not in RECORDED:
-        RECORDED[changes] = rerun(monkeypatch, *changes)
-    return RECORDED[changes]
-
-
-def rerun(
-    monkeypatch: pytest.MonkeyPatch,
-    *changes: sample.Change,
-    preview: bool = False,
-    outputs: Outputs = vendor,
-    state: Iterable[Recorded] = (),
-    steps: Steps | None = None,
-) -> Recording:
-    (steps or Steps()).install(monkeypatch)
-    settings = sample.settings(*changes)
-    monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
-    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda *_: [*map(vars, state)])
-    return record(
-        lambda: runpy.run_path(str(MAIN)),
-        outputs=outputs,
-        preview=preview,
-        stack="prod",
-    )
-
-
-def test_a_newer_version_replaces_nothing_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_newer_version_replaces_nothing_by_itself() -> None:
     """The promise of CHANGELOG.md. Pulumi replaces a resource whose URN changes, and may replace a
     server, a key or an address whose input changes. So give the resource an alias, or add the
     input to `ignore_changes` with the reason. Only then regenerate it with `GOLDEN=write`."""
-    declared = {r.urn: r for r in (*run(monkeypatch, EVERYTHING), *run(monkeypatch))}
+    declared = {r.urn: r for r in (*run(EVERYTHING), *run())}
     lines = []
     for urn, resource in sorted(declared.items()):
         lines.append(f"{urn}\n")
@@ -132,13 +86,13 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     [([], "ingress-answers"), ([EVERYTHING], "ingress-https-answers")],
 )
 def test_traffic_is_routed_only_after_the_nodes_serve_its_hosts(
-    monkeypatch: pytest.MonkeyPatch, changes: list[sample.Change], pre_deploy_job: str
+    changes: list[sample.Change], pre_deploy_job: str
 ) -> None:
     """Pulumi deletes in reverse order and considers only direct dependencies.
 
     An old host or mode is therefore served until no traffic is routed to it.
     """
-    recording = run(monkeypatch, *changes)
+    recording = run(*changes)
     readiness = recording.named(pre_deploy_job)
     routes = {route.urn for route in recording.all("networking.k8s.io/v1:Ingress")}
     assert len(routes & readiness.depends_on) == 3
@@ -149,9 +103,7 @@ def test_traffic_is_routed_only_after_the_nodes_serve_its_hosts(
         assert readiness.urn in resource.depends_on, resource.name
 
 
-def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource() -> None:
     """Renaming causes a replacement.
 
     If that is interrupted and reverted, Pulumi adopts the old object and then deletes it by name.
@@ -163,7 +115,7 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     )
     names: dict[str, set[str]] = {}
     for changes in ([], [EVERYTHING], [EVERYTHING, renamed]):
-        for resource in run(monkeypatch, *changes):
+        for resource in run(*changes):
             if resource.type.startswith("kubernetes:") and not resource.retain_on_delete:
                 names.setdefault(resource.urn, set()).add(resource.inputs["metadata"]["name"])
     assert {
@@ -171,10 +123,8 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     } == {}
 
 
-def test_images_and_nodes_are_created_in_parallel_before_deployments(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    recording = run(monkeypatch, EVERYTHING)
+def test_images_and_nodes_are_created_in_parallel_before_deployments() -> None:
+    recording = run(EVERYTHING)
     release, by_urn = recording.named("release"), {resource.urn: resource for resource in recording}
     servers = {server.urn for server in recording.all("hcloud:index/server:Server")}
     assert not recording.closure(release) & servers
@@ -185,19 +135,17 @@ def test_images_and_nodes_are_created_in_parallel_before_deployments(
         assert servers <= recording.closure(cluster)
 
 
-def test_only_a_new_commit_registry_or_argument_builds_images(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_only_a_new_commit_registry_or_argument_builds_images() -> None:
     """Rotating a token must not require Docker or the application's checkout."""
-    release = run(monkeypatch).named("release")
+    release = run().named("release")
     arguments = {"NEXT_PUBLIC_API_URL": "https://api.myhoneydue.com"}
     wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", content_hash(arguments)]
     assert release.inputs["triggers"] == wanted
     assert release.ignore_changes == ("create", "environment")
 
 
-def test_pulumi_state_has_no_plaintext_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
-    recording = run(monkeypatch, EVERYTHING)
+def test_pulumi_state_has_no_plaintext_secrets() -> None:
+    recording = run(EVERYTHING)
     assert len(recording.requests) > 100
     for request in recording.requests:
         clear = plaintext(request)
@@ -212,8 +160,8 @@ def plaintext(value: Any) -> str:
     return "\n".join(map(plaintext, value)) if isinstance(value, list) else str(value)
 
 
-def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatch) -> None:
-    recording = run(monkeypatch)
+def test_only_builds_get_the_token_that_may_write() -> None:
+    recording = run()
 
     def who_gets(secret: str) -> set[str]:
         return {
@@ -224,14 +172,6 @@ def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatc
     remembered = {"infrastructure"}  # only in the state, encrypted
     assert pulls | remembered | {"release"} == who_gets("sample-pull-token")
     assert who_gets("sample-registry-token") == remembered | {"release"}
-
-
-def shows(text: str, secret: str) -> bool:
-    """Search for the value, including inside nested base64."""
-    inside = re.findall("(?:XXXX){5,}(?:XXX=|XX==)?".replace("X", "[A-Za-z0-9+/]"), text)
-    return secret in text or any(
-        shows(base64.b64decode(resource).decode("latin-1"), secret) for resource in inside
-    )
 
 
 def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(

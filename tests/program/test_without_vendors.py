@@ -10,11 +10,13 @@ import pytest
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
-from tests.program.test_dns import STANDBY
-from tests.program.test_whole_program import EVERYTHING, rerun, run
 from tests.support import sample
 from tests.support.hetzner_cloud import Running
+from tests.support.program import rerun, run
 from tests.support.recording import Recording
+from tests.support.sample import EVERYTHING, STANDBY
+
+pytestmark = pytest.mark.usefixtures("vendors")
 
 
 @pytest.fixture
@@ -78,7 +80,7 @@ def test_a_rollback_calls_no_vendor_api(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
     requests: list[object] = []
-    states = [run(monkeypatch, change) for change in (EVERYTHING, STANDBY)]
+    states = [run(change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
         monkeypatch.setattr(app, "respond", requests.append)
     monkeypatch.setenv(ROLLBACK, "1")

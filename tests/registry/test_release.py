@@ -15,13 +15,11 @@ from pulumi import automation
 from honeydue.images.images import Images
 from rehearsal.home import REPOSITORY
 from rehearsal.plugins.server import start
-from tests.ops.conftest import programs
-from tests.program.test_build import Workspace, workspace
 from tests.support import sample
+from tests.support.workspace import Workspace
 
 pytestmark = pytest.mark.gate
 
-__all__ = ["programs", "workspace"]
 
 NOTHING: Final = "tcp://127.0.0.1:9"
 

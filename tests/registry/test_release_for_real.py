@@ -20,7 +20,7 @@ from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
-from tests.program.test_build import request
+from tests.support.workspace import request
 
 pytestmark = [pytest.mark.images, pytest.mark.gate]
 

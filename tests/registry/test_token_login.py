@@ -30,7 +30,7 @@ from honeydue.release.pruning import prune_repository
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.cluster.processes import Supervised, listens
-from tests.support.forge import free_port
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.images, pytest.mark.gate]
 

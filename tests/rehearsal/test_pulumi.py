@@ -10,10 +10,7 @@ from pathlib import Path
 from honeydue.config import versions
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries
-from tests.ops.conftest import programs
 from tests.support.minimal_stack import PROJECT, environment
-
-__all__ = ["programs"]
 
 
 def preview(folder: Path, programs: Path, project: str, program: str, **more: str) -> str:

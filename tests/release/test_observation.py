@@ -20,9 +20,8 @@ from honeydue.errors import OpsError
 from honeydue.health import Request
 from honeydue.kubernetes.manifests import encoded, labels
 from honeydue.release.verification import Verification
-from tests.release.test_plan import after
 from tests.support.fake_cluster import typed
-from tests.support.releases import FIRST, edited
+from tests.support.releases import FIRST, after, edited
 
 
 @dataclass

@@ -19,7 +19,16 @@ from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
 from honeydue.release.rollback import recovery
 from honeydue.release.summary import summarize
-from tests.support.releases import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
+from tests.support.releases import (
+    FIRST,
+    PASSWORD,
+    SIGNATURE,
+    USERS,
+    Production,
+    after,
+    edited,
+    scaled,
+)
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
@@ -28,13 +37,6 @@ INFRASTRUCTURE: Final = {
     *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
 }
 DERIVED: Final = {"images"}
-
-
-def after(*releases: dict[str, Any]) -> Production:
-    production = Production()
-    for edits in releases:
-        production = production.run(production.plan(edited(FIRST, edits)))
-    return production
 
 
 def texts(plan: Plan) -> list[str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import json
 import re
 from typing import Any, Final
 
@@ -17,13 +16,9 @@ from rehearsal.home import REPOSITORY
 from scripts.reference.__main__ import DIRECTORY, FILES
 from tests.support import sample
 from tests.support.sample import config
+from tests.support.stack_schema import SCHEMA, errors
 
-SCHEMA: Final = json.loads((DIRECTORY / "stack.schema.json").read_text())
 ENCRYPTED: Final = {"secure": "v1:abc"}
-
-
-def errors(file: object) -> list[str]:
-    return [f"{one.json_path}: {one.message}" for one in Draft7Validator(SCHEMA).iter_errors(file)]
 
 
 def stack_file(change: sample.Change) -> dict[str, Any]:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from ipaddress import IPv4Address
-from typing import Final
+from typing import Any, Final
+
+import yaml
 
 from honeydue.clients.registry import Credentials
-from honeydue.k3s.cloud_init import NodeBoot
+from honeydue.k3s.cloud_init import NodeBoot, render
 from honeydue.k3s.pki import AUTHORITIES
 from honeydue.k3s.releases import K3s
 
@@ -49,3 +51,13 @@ AGENT: Final = replace(
     tls_files={"server-ca.crt": "PEM of server-ca.crt\n"},
     token=f"K10{'0' * 64}::abcdef.0123456789abcdef",
 )
+
+
+def files(node: NodeBoot) -> dict[str, dict[str, str]]:
+    return {entry["path"]: entry for entry in yaml.safe_load(render(node))["write_files"]}
+
+
+def k3s(node: NodeBoot) -> dict[str, Any]:
+    parsed = yaml.safe_load(files(node)["/etc/rancher/k3s/config.yaml"]["content"])
+    assert isinstance(parsed, dict)
+    return parsed

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from honeydue.clients.kubernetes import NAME
-from tests.program.test_whole_program import EVERYTHING, run
 from tests.support import sample
+from tests.support.program import run
 from tests.support.recording import Recorded, Recording
+from tests.support.sample import EVERYTHING
 
 
 def declared(*changes: sample.Change) -> Recording:
     """Record all objects, including Redis. Cached, because each run takes two seconds."""
-    with pytest.MonkeyPatch.context() as patch:
-        return run(patch, EVERYTHING, *changes)
+    return run(EVERYTHING, *changes)
 
 
 def workloads(*changes: sample.Change) -> dict[str, Recorded]:

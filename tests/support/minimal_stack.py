@@ -5,6 +5,7 @@ The URL of a release listed in `unhealthy` returns 503.
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from typing import Any
 
 from werkzeug.wrappers import Response
 
+from honeydue.clients.lock import NAME
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Rebuild
@@ -122,3 +124,13 @@ def skip_preflight(plan: Rebuild) -> list[str]:
     """Replaces the preflight of a rebuild, because this production has no vendors."""
     plan.losses = Losses.of(plan.stack)
     return []
+
+
+def hold_lock(production: Production, **by: Any) -> None:
+    """Simulate another command that is still running."""
+    who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
+    config_map = {
+        "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
+        "data": {"by": json.dumps(who)},
+    }
+    production.cluster.others[f"configmaps/{NAME}"] = config_map

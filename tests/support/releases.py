@@ -20,8 +20,8 @@ from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.release import Release
 from honeydue.release.rollback import choose_target, plan_rollback
-from tests.program.test_whole_program import EVERYTHING
 from tests.support import sample
+from tests.support.sample import EVERYTHING
 
 End = Literal["passes", "fails", "fails halfway", "is killed", "was broken"]
 SIGNATURE: Final = {"user": "anna@laptop", "time": "2026-12-27T03:00:00+00:00"}
@@ -104,3 +104,10 @@ def _built(plan: Plan) -> Release:
     keys = [build.key(service) for service, build in plan.settings.builds.items()]
     built = {key: f"sha256:{sha256(key.encode()).hexdigest()}" for key in keys}
     return Release.of(plan.settings, built | plan.release.digests)
+
+
+def after(*releases: dict[str, Any]) -> Production:
+    production = Production()
+    for edits in releases:
+        production = production.run(production.plan(edited(FIRST, edits)))
+    return production

@@ -178,3 +178,24 @@ def problems(*changes: Change) -> list[Problem]:
     except SettingsError as error:
         return error.problems
     return []
+
+
+# Everything that the program can declare.
+EVERYTHING = both(
+    config("dns.ssl", "strict"),
+    config("dns.adminEmails", ["me@myhoneydue.com"]),
+    config("dns.adminHosts", ["admin"]),
+    config(
+        "database.backups",
+        {
+            **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "database"},
+            **{"accessKey": "sample-dumps-access-key", "secretKey": "sample-dumps-secret-key"},
+            "password": "sample-Zt5yR8uL1qWn4xKc7vBm2sGh9dJf6pAe3oTi0wQzNb5r",
+        },
+    ),
+)
+
+STANDBY = config(
+    "move",
+    {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "workers": {"worker": "worker"}},
+)

@@ -1,0 +1,101 @@
+"""A stack with a real settings file, a fake Pulumi engine and a fake cluster."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, cast
+from unittest import mock
+
+import yaml
+
+from honeydue.config import changes, mode
+from honeydue.k3s import go_yaml
+from honeydue.release.history import Action, History
+from ops.commands.deploy import deploy
+from ops.pulumi.cli import Cli
+from ops.pulumi.engine import Engine
+from ops.pulumi.failures import UpdateError
+from ops.pulumi.settings import StackSettings
+from ops.pulumi.stack import Stack
+from tests.support.fake_cluster import FakeCluster
+from tests.support.releases import FIRST, End, Production, edited
+
+
+@dataclass
+class Backend:
+    """A fake backend. `ends` sets each commit's outcome; `meanwhile` runs during each update."""
+
+    production: Production
+    ends: dict[str, End] = field(default_factory=lambda: {"badbad0": "fails"})
+    meanwhile: Callable[[], object] = lambda: None
+
+
+class PlainSettings(StackSettings):
+    """Stack settings that store secrets in plaintext."""
+
+    def decrypted(self) -> dict[str, Any]:
+        return self.written()
+
+    def set(self, path: str, new: Any, **_: bool) -> None:
+        super().set(path, new)
+
+
+class FakeEngine(Engine):
+    fake: Backend
+
+    def preview(self, *_: Any, **__: Any) -> list[Any]:
+        return []
+
+    def up(self, *_: Any, **__: Any) -> None:
+        production = self.fake.production
+        if number := os.environ.get(mode.ROLLBACK):
+            plan = production.plan_rollback(number, code_only=mode.is_set(mode.CODE_ONLY))
+            plan = replace(plan, command=cast("Action", os.environ[mode.COMMAND]))
+        else:
+            plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
+        self.changes.append("api")
+        self.fake.meanwhile()
+        end = self.fake.ends.get(plan.release.commit, "passes")
+        self.fake.production = production.run(plan, end)
+        if end.startswith("fails"):
+            raise UpdateError([("", "api: its new pod cannot start")])
+
+
+class FakeStack(Stack):
+    def __init__(self, folder: Path) -> None:
+        super().__init__("prod", folder)
+        cli = Cli("prod", folder)
+        state = {"secrets_providers": {"type": "passphrase", "state": {"salt": ""}}}
+        self.backend = mock.Mock(state=lambda: {**state, "resources": []}, locked=lambda: None)
+        self.settings = PlainSettings(cli)
+        self.engine = engine = FakeEngine(cli, self.backend, self.settings.file, self.changes)
+        self.fake = engine.fake = Backend(Production().run(Production().plan(FIRST)))
+        self.api = FakeCluster()
+        self.settings.file.write_text(go_yaml.dump({"config": FIRST}))
+
+    def releases(self) -> History:
+        return self.fake.production.history
+
+    def outputs(self) -> dict[str, Any]:
+        return {"adminKubeconfig": ""}
+
+    def connect(self) -> FakeCluster:
+        return self.api
+
+    def edit(self, edits: dict[str, Any]) -> None:
+        self.settings.file.write_text(
+            go_yaml.dump({"config": edited(self.settings.written(), edits)})
+        )
+
+    def release(self, commit: str, edits: dict[str, Any]) -> None:
+        self.edit(edits)
+        assert deploy(self, commit, yes=True, allow_danger=True) == 0
+
+    def running(self, path: str = "release") -> Any:
+        return changes.value(self.releases().config, f"honeydue:{path}")
+
+    def is_as_its_file(self) -> bool:
+        return not self.fake.production.plan(self.settings.written()).deploys

@@ -1,0 +1,113 @@
+"""Runs the real `__main__.py` in this process, with fake vendors and fake release steps."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+import runpy
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes import Response
+from honeydue.errors import UnreachableError
+from honeydue.kubernetes import access, chart_job
+from rehearsal.clouds.cloudflare import FakeCloudflare
+from rehearsal.clouds.http import Listener
+from rehearsal.home import REPOSITORY
+from tests.support import sample
+from tests.support.hetzner_cloud import Running, running
+from tests.support.provider_outputs import vendor
+from tests.support.recording import Outputs, Recorded, Recording, record
+from tests.support.steps import Steps
+
+MAIN = REPOSITORY / "__main__.py"
+
+
+class UnreachableCluster(Cluster):
+    def __init__(self) -> None:
+        pass
+
+    def nodes(self) -> dict[str, Node]:
+        raise UnreachableError("nobody answers")
+
+    def try_request(self, *_: Any, **__: Any) -> Response:
+        return Response(0, "no response")
+
+
+async def nothing(*_: object, **__: object) -> dict[str, Any]:
+    return {}
+
+
+@dataclass(frozen=True)
+class Vendors:
+    hetzner: Running
+    cloudflare: FakeCloudflare
+
+
+@contextmanager
+def fake_vendors() -> Iterator[Vendors]:
+    """Point the program at empty fake vendors. The cluster is unreachable."""
+    token, dns = sample.CONFIG["hcloudToken"], sample.CONFIG["dns"]
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running(Path(folder), token=token) as hetzner,
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        hetzner.session.headers["Authorization"] = f"Bearer {token}"
+        zones = {dns["zoneId"]: dns["zone"]}
+        cloudflare = FakeCloudflare(Path(folder, "cloudflare.json"), None, zones)
+        listener = Listener(cloudflare.wsgi_app).start()
+        patch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
+        patch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
+        patch.setattr(access, "Cluster", lambda *_: UnreachableCluster())
+        patch.setattr(chart_job, "wait", nothing)
+        try:
+            yield Vendors(hetzner, cloudflare)
+        finally:
+            listener.stop()
+
+
+@cache
+def run(*changes: sample.Change) -> Recording:
+    """Record a first `up`. The result is cached, so the run has its own fake vendors."""
+    with fake_vendors(), pytest.MonkeyPatch.context() as patch:
+        return rerun(patch, *changes)
+
+
+def rerun(
+    monkeypatch: pytest.MonkeyPatch,
+    *changes: sample.Change,
+    preview: bool = False,
+    outputs: Outputs = vendor,
+    state: Iterable[Recorded] = (),
+    steps: Steps | None = None,
+) -> Recording:
+    """Record a run that starts from `state`. The test must use the fixture `vendors`."""
+    assert "HCLOUD_ENDPOINT" in os.environ, "this would query the real vendors"
+    (steps or Steps()).install(monkeypatch)
+    settings = sample.settings(*changes)
+    monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
+    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda *_: [*map(vars, state)])
+    return record(
+        lambda: runpy.run_path(str(MAIN)),
+        outputs=outputs,
+        preview=preview,
+        stack="prod",
+    )
+
+
+def shows(text: str, secret: str) -> bool:
+    """Search for the value, including inside nested base64."""
+    inside = re.findall("(?:XXXX){5,}(?:XXX=|XX==)?".replace("X", "[A-Za-z0-9+/]"), text)
+    return secret in text or any(
+        shows(base64.b64decode(resource).decode("latin-1"), secret) for resource in inside
+    )

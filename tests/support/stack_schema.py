@@ -1,0 +1,16 @@
+"""Validates stack files against the committed JSON Schema."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from jsonschema import Draft7Validator
+
+from scripts.reference.__main__ import DIRECTORY
+
+SCHEMA: Final = json.loads((DIRECTORY / "stack.schema.json").read_text())
+
+
+def errors(file: object) -> list[str]:
+    return [f"{one.json_path}: {one.message}" for one in Draft7Validator(SCHEMA).iter_errors(file)]

@@ -1,0 +1,36 @@
+"""The texts that the operator reads: the pages of the docs, and the messages in the code."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from rehearsal.home import REPOSITORY
+
+WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md", "commands.md"}
+PAGES: Final = [
+    REPOSITORY / "README.md",
+    REPOSITORY / "CHANGELOG.md",
+    *sorted((REPOSITORY / ".gitea/workflows").iterdir()),
+    *sorted(
+        page for page in (REPOSITORY / "docs").rglob("*.md") if page.name not in WRITTEN_BY_MAKE
+    ),
+]
+
+
+def messages(source: Path) -> Iterator[str]:
+    """Collect all string literals except docstrings, with "X" for interpolated values."""
+    tree = ast.parse(source.read_text())
+    skipped: set[ast.AST] = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Expr):
+            skipped.add(node.value)
+        elif isinstance(node, ast.JoinedStr):
+            skipped.update(node.values)
+            yield "".join(
+                str(part.value) if isinstance(part, ast.Constant) else "X" for part in node.values
+            )
+        elif isinstance(node, ast.Constant) and node not in skipped:
+            yield str(node.value)

@@ -1,0 +1,159 @@
+"""An application checkout for the build command, with real git and fake build tools."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import textwrap
+from collections.abc import Mapping, Sequence
+from contextlib import redirect_stderr
+from dataclasses import replace
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any, Final
+from unittest import mock
+
+from honeydue.clients.registry import Credentials
+from honeydue.images import build
+from honeydue.images.build import BuildRequest, Image
+
+READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
+READ: Final = "YTpyZWFkcw=="  # "a:reads" in base64
+PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
+STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
+FAKE_TOOL: Final = """\
+    #!{python} -IS
+    import hashlib, json, os, pathlib, re, sys
+
+    workspace = pathlib.Path(sys.argv[0]).parents[1]
+    program, words = pathlib.Path(sys.argv[0]).name, sys.argv[1:]
+    line = " ".join([program, *words])
+    (workspace / f"{{program}}.env").write_text(json.dumps(dict(os.environ)))
+    with (workspace / "calls").open("a") as calls:
+        calls.write(line + "\\n")
+    for part, (code, text) in json.loads((workspace / "fails.json").read_text()).items():
+        if part in line:
+            print(text, file=sys.stderr)
+            sys.exit(code)
+    if "--call=outline,format=json" in words:  # tests/registry asks the real one.
+        text = pathlib.Path(words[words.index("--file") + 1]).read_text()
+        stage = text.partition("AS " + words[words.index("--target") + 1])[2].partition("FROM")[0]
+        print(json.dumps({{"args": [{{"name": name}} for name in re.findall("ARG (.+)", stage)]}}))
+    elif words[:2] == ["buildx", "build"]:
+        service = words[words.index("--target") + 1]
+        files = sorted(path for path in pathlib.Path(words[2]).rglob("*") if path.is_file())
+        content = "".join(f"{{path.name}} {{path.stat().st_mode:o}} {{path.read_text()}}"
+                          for path in files)
+        content += service + "".join(re.findall("source-date-epoch=[0-9]+", line))
+        digest = "sha256:" + hashlib.sha256(content.encode()).hexdigest()
+        metadata = pathlib.Path(words[words.index("--metadata-file") + 1])
+        metadata.write_text(json.dumps({{"containerimage.digest": digest}}))
+        for name, tag in re.findall("name=.*/(.+):(.+),push=true", line):
+            (workspace / "registry" / name).mkdir(parents=True, exist_ok=True)
+            (workspace / "registry" / name / tag).write_text(digest)
+        (workspace / "context").write_text(" ".join(path.name for path in files))
+"""
+
+
+def request(
+    commit: str, prefix: str, checkout: str, known: Sequence[str], arguments: Mapping[str, str]
+) -> str:
+    """Create a build request for honeyDue's three services. `known` holds any known digests."""
+    images = [
+        Image(
+            service=service,
+            target=service,
+            arguments=arguments,
+            shared=[name for name in arguments if name.startswith("NEXT_PUBLIC_")],
+            has_pages=service == "admin",
+            serves_browsers=service == "admin",
+            digest=digest,
+        )
+        for service, digest in zip_longest(("api", "worker", "admin"), known, fillvalue="")
+    ]
+    setting = "honeydue:app.path"
+    return BuildRequest(
+        commit=commit, prefix=prefix, checkout=checkout, setting=setting, images=images
+    ).as_json()
+
+
+class Workspace:
+    """An application, a registry, and fakes of docker and trivy."""
+
+    def __init__(self, folder: Path, registry: str) -> None:
+        self.folder = folder
+        self.app = folder / "app"
+        self.app.mkdir(parents=True)
+        self.git("init", "--quiet")
+        (self.app / "Dockerfile").write_text(STAGES)
+        self.release = self.commit()
+        self.arguments: dict[str, str] = {}
+        self.custom_images: list[Image] = []  # overrides honeyDue's three images
+        self.fails: dict[str, tuple[int, str]] = {}
+        programs = folder / "bin"
+        programs.mkdir()
+        for name in ("docker", "trivy"):
+            text = textwrap.dedent(FAKE_TOOL).format(python=sys.executable)
+            (programs / name).write_text(text)
+            (programs / name).chmod(0o755)
+        self.environment = {
+            "PATH": f"{programs}:{os.environ['PATH']}",
+            "HOME": str(folder),
+            "TMPDIR": str(folder),
+            "HONEYDUE_REGISTRY": registry,
+            "DOCKER_AUTH_CONFIG": "the login that may write",
+            "READER_AUTH_CONFIG": READER.docker_config,
+        }
+
+    def git(self, *words: str) -> str:
+        who = ("-c", "user.name=test", "-c", "user.email=test@honeydue.test")
+        command = ["git", "-C", str(self.app), *who, *words]
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+
+    def commit(self, content: str = "") -> str:
+        if content:
+            (self.app / "content").write_text(content)
+        self.git("add", "--all")
+        self.git("commit", "--quiet", "--no-gpg-sign", "--allow-empty", "--message", "a commit")
+        return self.git("rev-parse", "--short", "HEAD")
+
+    def prepare(self, release: str = "", *digests: str) -> str:
+        """Return the command's argument."""
+        (self.folder / "fails.json").write_text(json.dumps(self.fails))
+        (self.folder / "calls").write_text("")
+        wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
+        if self.custom_images:
+            wanted = replace(BuildRequest.read(wanted), images=self.custom_images).as_json()
+        return wanted
+
+    def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
+        """Run the command in this process, because its imports take longer than its work."""
+        wanted = BuildRequest.read(self.prepare(release, *digests))
+        with (
+            mock.patch.dict(os.environ, self.environment, clear=True),
+            mock.patch.object(tempfile, "tempdir", str(self.folder)),
+            redirect_stderr(io.StringIO()) as errors,
+        ):
+            try:
+                printed = json.dumps(build.main(wanted))
+            except build.BuildError as failed:
+                return subprocess.CompletedProcess([], 1, "", f"{errors.getvalue()}{failed}\n")
+        return subprocess.CompletedProcess([], 0, printed, errors.getvalue())
+
+    def prints(self, release: str = "", *digests: str) -> dict[str, Any]:
+        done = self.run(release, *digests)
+        assert done.returncode == 0, done.stderr
+        printed: dict[str, Any] = json.loads(done.stdout)
+        return printed
+
+    def images(self, release: str = "", *digests: str) -> dict[str, str]:
+        images: dict[str, str] = self.prints(release, *digests)["images"]
+        return images
+
+    @property
+    def calls(self) -> list[str]:
+        return (self.folder / "calls").read_text().splitlines()
