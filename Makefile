@@ -89,7 +89,7 @@ endif
 
 test-program: $(STAMP) ## test only the Pulumi program (two minutes; needs no Go or network)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
-	@$(PYTEST) -m "not gate" tests/program tests/settings
+	@$(PYTEST) -m "not (gate or long)" tests/honeydue
 
 lint: $(STAMP) ## run ruff, import-linter and mypy --strict (for Linux and macOS)
 	@$(BIN)/ruff check .

@@ -69,7 +69,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _place(item: pytest.Item) -> int:
-    if item.path.parent.name == "production":
+    if item.path.parent.name == "e2e":
         return _SHARED_PRODUCTION.get(item.path.name, 1)
     return 4 if any(item.get_closest_marker(name) for name in ("cluster", "images")) else 5
 
@@ -85,7 +85,7 @@ class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
         folder, _, name = file.rpartition("/")
         if name in ("test_browser.py", "test_miniflux.py", "test_pod_network.py"):
             return "the registry's port"
-        is_shared = folder in ("tests/production", "tests/kubernetes")
+        is_shared = folder == "tests/e2e"
         return folder if is_shared and name not in _OWN_PRODUCTION else file
 
 

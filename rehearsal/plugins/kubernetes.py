@@ -2,7 +2,7 @@
 
 It supports the kinds and options that the program uses: existing objects are adopted, and mutable
 Secrets are updated in place. It waits only for Deployments and preserves fields added by kubectl.
-tests/kubernetes/test_plugins.py tests both providers.
+tests/rehearsal/test_plugins.py tests both providers.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Test copying the shipped settings before `ops init`. tests/production rehearses such a copy."""
+"""Test copying the shipped settings before `ops init`. tests/e2e rehearses such a copy."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ FAKE_TOOL: Final = """\
         if part in line:
             print(text, file=sys.stderr)
             sys.exit(code)
-    if "--call=outline,format=json" in words:  # tests/registry asks the real one.
+    if "--call=outline,format=json" in words:  # test_real_build.py asks the real one.
         text = pathlib.Path(words[words.index("--file") + 1]).read_text()
         stage = text.partition("AS " + words[words.index("--target") + 1])[2].partition("FROM")[0]
         print(json.dumps({{"args": [{{"name": name}} for name in re.findall("ARG (.+)", stage)]}}))

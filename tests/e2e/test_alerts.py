@@ -1,0 +1,50 @@
+"""The heartbeat reports real faults and their recovery, at its real interval."""
+
+import re
+
+import pytest
+
+from tests.e2e.alerts import wait_for_ping
+from tests.support.actions import KUBECTL, SET
+from tests.support.operator import OPS, STACK_FILE, Operator
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+
+def test_outages_are_reported_with_fixes_that_work(operator: Operator) -> None:
+    wait_for_ping(operator, "No problems")
+    redis = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
+    operator.must(*redis, "SETRANGE", "large", str(260 * 2**20), "x")
+    assert "OOM" in operator.run(*redis, "SET", "task", "lost").text
+    operator.must(*KUBECTL, "delete", "deployment/admin")
+    assert "Redis: rejects writes" in operator.run(*OPS, "status").out
+    text = wait_for_ping(operator, "rejects writes", "admin: unavailable", ".test/: fails")
+    operator.must("sh", "-c", re.findall("fix: (.*pulumi config .*)", text)[0] + " --yes")
+    assert operator.must(*redis, "SET", "task", "kept") == "OK\n"
+    operator.must(*redis, "DEL", "large")
+    wait_for_ping(operator, "No problems")
+
+
+def test_the_loss_of_its_own_node_is_reported(operator: Operator) -> None:
+    query = ("get", "pods", "--output=jsonpath={.items[0].spec.nodeName}")
+    node = operator.must("kubectl", "-n", "honeydue-heartbeat", *query)
+    operator.rehearsal("lose", "server", node)
+    wait_for_ping(operator, f"{node}: down", "fix: PULUMI_STACK=rehearsal ops rebuild")
+    operator.must(*OPS, "rebuild", "--yes")
+    wait_for_ping(operator, "No problems")
+
+
+def test_undelivered_alerts_do_not_fail_a_deploy_and_can_be_disabled(operator: Operator) -> None:
+    file = operator.checkout / STACK_FILE
+    original = file.read_text()
+    operator.must(*SET, "--secret", "honeydue:alerts.urgentUrl", typed="https://127.0.0.1:1/s3cret")
+    text = operator.up() + operator.must(*OPS, "status")
+    assert "alerts: not delivered" in text
+    assert "s3cret" not in text
+    operator.must("pulumi", "config", "rm", "honeydue:alerts")
+    text = operator.must("pulumi", "up", "--yes")
+    assert "DANGER: the alerts will be removed" in text
+    operator.must("sh", "-c", re.findall("to turn them off: (.*)", text)[0])
+    assert re.search(r"alerts +off\n", operator.must(*OPS, "status"))
+    file.write_text(original)
+    operator.up()

@@ -1,0 +1,66 @@
+"""Upgrades a stack that the previous version deployed, following the steps in CHANGELOG.md."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from rehearsal.home import REPOSITORY
+from tests.e2e.outages import unreachable
+from tests.support.actions import DEPLOY, ROLLBACK, change, migrations, output_of, templates
+from tests.support.operator import OPS, Operator
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+PREVIOUS_VERSION: Final = "8cca3389"
+PROGRAM: Final = ("honeydue", "ops", "__main__.py")
+
+
+@pytest.fixture(autouse=True)
+def _restore_after_failure() -> None:
+    """This test has its own production."""
+
+
+def check_out_the_previous_version(checkout: Path) -> None:
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
+    archive = subprocess.check_output(
+        ["git", "archive", PREVIOUS_VERSION, *PROGRAM], cwd=REPOSITORY
+    )
+    subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
+
+
+def pull(checkout: Path) -> None:
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
+    subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=REPOSITORY, check=True)
+
+
+def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(tmp_path: Path) -> None:
+    operator = Operator.in_folder(tmp_path)
+
+    def production() -> object:
+        keys = operator.output("adminKubeconfig")
+        vendors = operator.servers(), operator.fake_state("cloudflare")["records"]
+        return keys, vendors, templates(operator), migrations(operator), operator.revisions()
+
+    check_out_the_previous_version(operator.checkout)
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    try:
+        operator.up()
+        first = templates(operator)
+        operator.behave("api", "ok")
+        output_of(operator, *DEPLOY, "--no-verify")
+        before = production()
+
+        pull(operator.checkout)
+        assert operator.changes() == {}
+        with unreachable(operator, "Docker") as shell:
+            operator.up(**shell)
+        assert production() == before
+        output_of(operator, *OPS, "status")
+        output_of(operator, *ROLLBACK)
+        assert templates(operator) == first
+    finally:
+        operator.rehearsal("reset")

@@ -1,0 +1,130 @@
+"""Compare the diagnosis of each kind of pod failure with diagnosis.txt.
+
+The inputs are real messages from Kubernetes 1.34 and containerd. After rewording, run `GOLDEN=write
+pytest tests/honeydue/clients/test_diagnosis.py` and review the diff.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from honeydue.clients.diagnosis import Objects, diagnose
+from ops.status.health import explain
+from tests.support.fake_cluster import KINDS, typed
+from tests.support.golden import agrees
+from tests.support.pod_statuses import NOW, POD, Json, ago, crash, pod, thing
+
+GOLDEN = Path(__file__).with_name("diagnosis.txt")
+GET = 'Get "http://10.42.1.5:8000/api/health/": '
+
+
+def ending(since: float) -> Json:
+    """Build a terminating pod whose grace period expired the given seconds ago."""
+    return thing("Pod", POD, pod()["status"], deletionTimestamp=ago(since))
+
+
+def event(reason: str, message: str) -> Json:
+    about = {"involvedObject": {"name": POD}, "lastTimestamp": ago(30)}
+    return {"kind": "Event", "reason": reason, "message": message, **about}
+
+
+def waits(reason: str, message: str = "", **status: Any) -> Json:
+    state = {"waiting": {"reason": reason, "message": message}}
+    return pod(phase="Pending", container={"state": state, **status})
+
+
+def pull(cause: str) -> Json:
+    return waits("ImagePullBackOff", f'Back-off pulling image "api": ErrImagePull: {cause}')
+
+
+def runs(seconds: float, **status: Any) -> Json:
+    return pod(container={"state": {"running": {"startedAt": ago(seconds)}}, **status})
+
+
+def unready(message: str) -> list[Json]:
+    return [runs(400, started=True), event("Unhealthy", f"Readiness probe failed: {message}")]
+
+
+def pending(message: str) -> Json:
+    reason = {"type": "PodScheduled", "status": "False", "message": message}
+    return pod(phase="Pending", conditions=[reason])
+
+
+def refused(message: str) -> Json:
+    condition = {"type": "ReplicaFailure", "status": "True", "message": message}
+    return thing("ReplicaSet", "api-7d9c5b6f4", {"conditions": [condition]})
+
+
+def node(ready: str) -> Json:
+    return thing("Node", "honeydue-1", {"conditions": [{"type": "Ready", "status": ready}]})
+
+
+HEAD = 'failed to do request: Head "https://gitea.treytartt.com/v2/admin/honeydue-api/manifests": '
+NODES = "0/3 nodes are available: "
+CASES: dict[str, list[Json]] = {
+    "all is well": [runs(3600, ready=True), node("True")],
+    "pull: the token has expired": [pull("failed to authorize: GET /v2/token: 401 Unauthorized")],
+    "pull: the image is missing": [pull("gitea.treytartt.com/admin/honeydue-api: not found")],
+    "pull: the registry is down": [pull(HEAD + "dial tcp 203.0.113.9:443: connection refused")],
+    "pull: a proxy answers for it": [pull("unexpected status from HEAD request: 502 Bad Gateway")],
+    "pull: the disk is full": [pull("write /var/lib/rancher/k3s/x: no space left on device")],
+    "pull: unknown words": [pull("the moon is in the way")],
+    "pull: the cause is in an event only": [
+        waits("ImagePullBackOff", 'Back-off pulling image "api"'),
+        event("Failed", 'Failed to pull image "api": api: not found'),
+    ],
+    "crash: three pods": [crash(2, 1, name=f"api-7d9c5b6f4-{n}") for n in "abc"],
+    "crash: memory": [crash(137, 300, "OOMKilled")],
+    "crash: the startup probe": [
+        crash(137, 250),
+        event("Killing", "Container api failed startup probe, will be restarted"),
+    ],
+    "crash: the startup probe, and it runs again": [
+        runs(20, restartCount=1, lastState={"terminated": {"exitCode": 137}}),
+        event("Killing", "Container api failed startup probe, will be restarted"),
+    ],
+    "start: has just begun": [runs(30)],
+    "start: waits for the migration lock": [runs(200)],
+    "not ready: 503": unready("HTTP probe failed with statuscode: 503"),
+    "not ready: slow": unready(GET + "context deadline exceeded"),
+    "pending: memory": [pending(NODES + "3 Insufficient memory.")],
+    "pending: a node is missing": [
+        pending(NODES + "1 node(s) had untolerated taint {node.kubernetes.io/unreachable: }")
+    ],
+    "refused: the admission policy": [
+        refused("ValidatingAdmissionPolicy 'honeydue-images-pods' denied request: busybox:latest")
+    ],
+    "refused: Pod Security": [refused('violates PodSecurity "restricted:v1.34"')],
+    "create: the Secret is missing": [
+        waits("CreateContainerConfigError", 'secret "honeydue-secrets-1f2e" not found')
+    ],
+    "create: it would run as root": [
+        waits("CreateContainerConfigError", "container has runAsNonRoot and image will run as root")
+    ],
+    "create: a volume": [
+        waits("ContainerCreating"),
+        event("FailedMount", 'MountVolume.SetUp failed for volume "config"'),
+    ],
+    "end: in its grace period": [ending(-30)],
+    "its node is lost": [runs(3600, started=True), node("Unknown")],
+    "Traefik does not start": [
+        crash(1, 1) | {"metadata": {"name": "traefik-x", "namespace": "kube-system"}}
+    ],
+    "a rollout was paused": [
+        thing("Deployment", "api", {}) | {"spec": {"paused": True}},
+    ],
+}
+
+
+def test_each_diagnosis_matches_the_golden_file() -> None:
+    parts = []
+    for name, objects in CASES.items():
+        kinds: dict[str, list[Any]] = {}
+        for item in objects:
+            plural = f"{item['kind'].lower()}s"
+            kinds.setdefault(plural.replace("sets", "_sets"), []).append(typed(KINDS[plural], item))
+        findings = diagnose(Objects(**kinds), NOW)
+        texts = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
+        parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
+    agrees(GOLDEN, "\n".join(parts))

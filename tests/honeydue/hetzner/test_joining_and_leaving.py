@@ -1,0 +1,282 @@
+"""Test adding and removing nodes through the settings, with a fake Hetzner API.
+
+tests/e2e/test_nodes.py uses Pulumi and a real cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest import mock
+
+import pulumi
+import pytest
+
+from honeydue.clients import state
+from honeydue.clients.hetzner import Hetzner, is_protected
+from honeydue.clients.kubernetes import NAME
+from honeydue.errors import NodeError
+from honeydue.hetzner import check_plan, join_cluster
+from honeydue.hetzner.leave_cluster import NodeRemoval
+from tests.support import sample
+from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
+from tests.support.hetzner_cloud import BASE, Running
+
+NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
+
+
+@pytest.fixture
+def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
+    """Provide a cluster of three managers, each with a server in the fake Hetzner API."""
+    for name in NODES:
+        make(hetzner, name)
+    monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
+    fake_cluster = FakeCluster()
+    state_has(monkeypatch)
+    fake_cluster.own_the_clock(monkeypatch)
+    # Real resource hooks require a Pulumi engine.
+    monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
+    monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
+    return fake_cluster
+
+
+def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
+    entries = [{"type": type_, "outputs": outputs} for type_, outputs in resources]
+    monkeypatch.setattr(state, "resources", lambda: entries)
+
+
+def make(hetzner: Running, name: str, role: str = "manager") -> None:
+    labels = sample.settings().labels | {"role": role}
+    server = hetzner.request("POST", "/servers", {"name": name, "labels": labels, **BASE})[1][
+        "server"
+    ]
+    path = f"/servers/{server['id']}/actions/change_protection"
+    hetzner.request("POST", path, {"delete": True, "rebuild": True})
+
+
+def client() -> Hetzner:
+    return Hetzner(sample.CONFIG["hcloudToken"], optional=True)
+
+
+def project() -> check_plan.Project:
+    return check_plan.Project.read(client(), sample.settings().labels)
+
+
+def known(value: object) -> Any:
+    """Wrap the value in an Output."""
+    return SimpleNamespace(future=lambda: asyncio.sleep(0, value))
+
+
+def nodes(*numbers: int, **more: Any) -> sample.Change:
+    return sample.config("cluster.nodes", [{"name": f"honeydue-{n}", **more} for n in numbers])
+
+
+# --- preview messages ---
+
+
+def test_preview_refuses_another_type_role_or_location_of_a_server(
+    fake_cluster: FakeCluster,
+) -> None:
+    assert fake_cluster
+    check_plan.refuse_changed(sample.settings().cluster, project())
+    for key, value in (("serverType", "cx43"), ("location", "fsn1")):
+        changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
+        with pytest.raises(
+            NodeError, match=f"the {key} of honeydue-2 cannot.*\n.*rename the node to honeydue-4"
+        ):
+            check_plan.refuse_changed(changed, project())
+
+
+def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
+    fake_cluster: FakeCluster,
+) -> None:
+    assert fake_cluster
+    larger = sample.settings(nodes(1, 2, 3, serverType="cx43")).cluster
+    with pytest.raises(NodeError, match=r"(?s)honeydue-4 .*honeydue-5 .*honeydue-6 "):
+        check_plan.refuse_changed(larger, project())
+
+
+def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) -> None:
+    hetzner.operate("PUT", "/sold-out/cx33/nbg1")
+    types = client().server_types()
+    wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
+    (shortage,) = check_plan.sold_out(wanted, types)
+    assert "cx33 in nbg1 is unavailable for honeydue-4" in shortage
+    assert "cx43 in nbg1 (15.99 a month)" in shortage
+    assert "cx32" not in shortage, "it ends soon"
+    pricing = client().pricing()
+    assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
+
+
+def check(*, keys_known: bool) -> None:
+    password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
+    settings, pki = sample.settings(), mock.Mock(password=password)
+    with mock.patch.object(pulumi, "get_stack", return_value="prod"):
+        asyncio.run(check_plan.check(project(), settings.cluster, settings.k3s, pki, client()))
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_a_lost_server_has_no_price_because_up_does_not_create_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES[1:]))
+    with mock.patch.object(pulumi.log, "info") as info:
+        check(keys_known=True)
+    assert "EUR 8.99 a month" in info.call_args.args[0]
+
+
+def test_new_keys_are_refused_when_the_cluster_exists(
+    hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("honeydue.clients.state.resources", list)
+    hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # an unmanaged server
+    check(keys_known=False)
+    make(hetzner, "honeydue-2")
+    check(keys_known=True)
+    with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: ops status"):
+        check(keys_known=False)
+
+
+# --- joining ---
+
+
+def begin(fake_cluster: FakeCluster, *changes: sample.Change) -> None:
+    settings = sample.settings(*changes)
+    outputs = known(fake_cluster.nodes()), known(fake_cluster), known(project())
+    asyncio.run(
+        join_cluster.check_cluster_and_remove_lost_nodes(settings.cluster, settings.k3s, *outputs)
+    )
+
+
+@pytest.mark.usefixtures("fake_cluster")
+def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Running) -> None:
+    def exists(*changes: sample.Change) -> bool:
+        return join_cluster.cluster_exists(sample.settings(*changes).cluster, project())
+
+    assert exists()
+    for name in NODES[1:]:
+        hetzner.operate("DELETE", f"/servers/{name}")
+    make(hetzner, "honeydue-4", role="agent")
+    assert not exists(), "so `ops rebuild` founds a new one"
+    assert exists(nodes(5)), "the only manager is replaced by another one"
+
+
+def test_lost_node_is_removed_before_its_successor_joins(
+    fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hetzner.operate("DELETE", "/servers/honeydue-2")
+    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES))
+    begin(fake_cluster)
+    assert fake_cluster.clock == 0, "a run that creates no server does not wait for the lost one"
+    state_has(monkeypatch)
+    begin(fake_cluster)
+    assert "honeydue-2" in fake_cluster.nodes(), (
+        "Hetzner may be asked with the token of another project"
+    )
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
+
+    def notice() -> None:
+        """Mark the node as down, as Kubernetes does 40 seconds after losing its server."""
+        for condition in fake_cluster.listed["honeydue-2"]["status"]["conditions"]:
+            condition["status"] = "Unknown"
+
+    fake_cluster.later[fake_cluster.clock + 40] = notice
+    begin(fake_cluster)
+    assert "honeydue-2" not in fake_cluster.nodes()
+
+
+def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> None:
+    """A server created with honeydue:protect set to false has no deletion hook."""
+    begin(fake_cluster, nodes(1))
+    for server in project().ours.values():
+        client().protect(server, on=False)
+    begin(fake_cluster)
+    with pytest.raises(NodeError, match="honeydue-2 was removed from"):
+        begin(fake_cluster, nodes(1))
+    with pytest.raises(NodeError, match="honeydue-2 was removed from"):
+        join_cluster.refuse_undrained_deletion(
+            sample.settings(nodes(1)).cluster, project().ours, nodes={}
+        )
+    for name in NODES[1:]:
+        del fake_cluster.listed[name]
+    begin(fake_cluster, nodes(1))  # The nodes left the cluster before `up` was killed.
+
+
+def wait(fake_cluster: FakeCluster) -> None:
+    asyncio.run(
+        join_cluster.wait(client(), project(), {name: name for name in NODES}, fake_cluster, "a.0")
+    )
+
+
+def test_up_waits_for_new_servers_and_for_no_others(
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
+    with pytest.raises(NodeError, match=r"honeydue-2: no response(.|\n)*cloud-init-output"):
+        wait(fake_cluster)
+    state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
+    wait(fake_cluster)
+    state_has(monkeypatch)
+    monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # The servers no longer count as new.
+    wait(fake_cluster)
+
+
+def test_up_waits_for_the_traefik_of_a_new_node_unless_the_cluster_has_none_yet(
+    fake_cluster: FakeCluster,
+) -> None:
+    wait(fake_cluster)
+    assert fake_cluster.clock == 0
+    fake_cluster.others["daemonsets/traefik"] = {"kind": "DaemonSet"}
+    pods = [pod(f"traefik-{name}", name, "DaemonSet", **{NAME: "traefik"}) for name in NODES]
+    fake_cluster.later = {20.0: lambda: fake_cluster.pods.extend(pods)}
+    wait(fake_cluster)
+    assert 20 <= fake_cluster.clock < join_cluster.TRAEFIK_SECONDS
+
+
+# --- leaving ---
+
+
+def leaving(fake_cluster: FakeCluster, *changes: sample.Change) -> Any:
+    """Return the hook that Pulumi calls before deleting a server."""
+    cluster = sample.settings(*changes).cluster
+    hooks = NodeRemoval(cluster, client(), known(fake_cluster), known(fake_cluster.nodes())).hooks()
+    (hook,) = cast(Any, hooks.before_delete)
+
+    def leave(name: str) -> None:
+        asyncio.run(hook(cast(Any, SimpleNamespace(name=name))))
+
+    return leave
+
+
+def test_a_node_leaves_and_only_then_may_its_server_be_deleted(
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: False)
+    leave = leaving(fake_cluster, nodes(1))
+    for name in ("honeydue-2", "honeydue-3"):
+        leave(name)
+    assert [*fake_cluster.nodes()] == ["honeydue-1"]
+    protected = {name: is_protected(server) for name, server in project().ours.items()}
+    assert protected == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
+
+
+def test_a_preview_refuses_to_leave_too_few_managers(
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
+    leave = leaving(fake_cluster, nodes(1))
+    leave("honeydue-2")
+    leave("honeydue-3")
+    leaving(fake_cluster, nodes(4))("honeydue-1")
+    fake_cluster.health["honeydue-1"] = NO_RESPONSE
+    with pytest.raises(
+        NodeError, match=r"honeydue-2 cannot be removed(.|\n)*honeydue-1: no response"
+    ):
+        leaving(fake_cluster, nodes(1))("honeydue-2")
+    assert [*fake_cluster.nodes()] == [*NODES], "nothing was changed"
+
+
+def test_no_plan_replaces_a_server(fake_cluster: FakeCluster) -> None:
+    with pytest.raises(NodeError, match="cannot be deleted or replaced"):
+        leaving(fake_cluster)("honeydue-2")

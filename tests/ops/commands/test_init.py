@@ -1,0 +1,214 @@
+"""Test `ops init` against fake vendors, with prompt answers read from a file.
+
+tests/e2e covers adding a second stack (test_stacks.py) and importing an old cluster
+(test_moving_in.py).
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from honeydue.clients.registry import Credentials
+from honeydue.errors import OpsError
+from ops.commands import init
+from ops.pulumi import passphrase
+from ops.pulumi.stack import Stack
+from ops.setup import answers, questions
+from rehearsal import images
+from rehearsal.clouds.cloudflare import FakeCloudflare
+from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
+from rehearsal.clouds.hetzner import FakeHetzner
+from rehearsal.clouds.http import Listener
+from rehearsal.home import REPOSITORY, Home
+from tests.support.minimal_stack import environment
+from tests.support.vendor_faults import Fault, inject
+
+ZONES = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
+SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA/4AcrDxjAnAP7yhVhAEhVXak29R6z9KFYsO+Rj4mBR me"
+APPLE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
+HCLOUD, CLOUDFLARE = "h" * 64, "c" * 40
+TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
+PROGRAM = """
+from honeydue.release.begin import load_settings
+
+load_settings()  # Raises for a missing or invalid setting, or a plaintext secret.
+"""
+Answer = Callable[..., None]
+
+
+@pytest.fixture
+def answer(monkeypatch: pytest.MonkeyPatch) -> Answer:
+    def give(*lines: str) -> None:
+        monkeypatch.setattr("sys.stdin", io.StringIO("".join(f"{line}\n" for line in lines)))
+
+    return give
+
+
+@pytest.fixture
+def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeHetzner:
+    cloud = FakeHetzner(tmp_path / "hetzner.json", HCLOUD, mock.Mock(), block=90)
+    monkeypatch.setenv("HCLOUD_ENDPOINT", f"{Listener(cloud.wsgi_app).start().url}/v1")
+    return cloud
+
+
+@pytest.fixture
+def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCloudflare:
+    cloud = FakeCloudflare(tmp_path / "cloudflare.json", CLOUDFLARE, ZONES)
+    url = Listener(cloud.wsgi_app).start().url
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{url}/client/v4")
+    return cloud
+
+
+@pytest.fixture(autouse=True)
+def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fake a Gitea that accepts these tokens. test_real_build.py uses the real one."""
+
+    def may(credentials: Credentials, _: str, right: str) -> bool:
+        return right in TOKENS.get(credentials.token, ())
+
+    monkeypatch.setattr("honeydue.clients.registry.may", may)
+
+
+@pytest.fixture
+def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Provide a fresh clone on a machine with an SSH key and the application's checkout."""
+    own = {"HOME": str(tmp_path), passphrase.FILE: str(tmp_path / "own/passphrase")}
+    own["HONEYDUE_K3S"] = "http://127.0.0.1:1"  # unreachable
+    for name, value in (environment(tmp_path, programs) | own).items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.delenv(passphrase.VALUE)
+    images.prepare(Home(tmp_path / "rehearsal"))
+    (tmp_path / ".ssh").mkdir()
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(SSH_KEY)
+    (tmp_path / "AuthKey.p8").write_text(APPLE_KEY)
+    (tmp_path / "__main__.py").write_text(PROGRAM)
+    for name in ("Pulumi.yaml", "Pulumi.prod.yaml"):
+        shutil.copy(REPOSITORY / name, tmp_path)
+    return tmp_path
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_a_new_stack_gets_the_newest_tested_k3s_even_if_stable_is_newer(
+    clone: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HONEYDUE_K3S", os.environ["HCLOUD_ENDPOINT"].replace("/v1", "/_rehearsal"))
+    monkeypatch.setenv(passphrase.VALUE, "test")
+    stack = Stack("prod", clone)
+    stack.backend.create_stack()
+    question = next(questions.remaining_questions(stack))
+    assert question.path == "honeydue:k3s"
+    assert str(question.answer()).startswith("v1.36.6+k3s1@")
+
+
+@pytest.mark.usefixtures("hetzner", "cloudflare")
+def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
+    clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    healthchecks = FakeHealthchecks(clone)
+    url = Listener(healthchecks).start().url
+    urgent, warning = (f"{url}/{check}" for check in CHECKS)
+    answer(
+        *("", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
+        *("db.honeydue.test", "honeydue_app", "smtp.honeydue.test", "noreply@honeydue.test"),
+        *("AB12CD34EF", "TEAM123456", "com.honeydue.app"),
+        *("builds-token", "nodes-token", "correct-horse-battery", "mail-password", "~/AuthKey.p8"),
+        *("no", "yes", f"{url}/{'f' * 36}", urgent, urgent, warning),
+    )
+    init.init(Stack("prod", clone))
+    for check in CHECKS.values():
+        assert [ping.is_success for ping in healthchecks.pings(check)] == [True, False]
+    written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]
+    before = [path.read_text() for path in written]
+    answer()  # a second run would fail at its first prompt
+    init.init(Stack("prod", clone))
+    assert [path.read_text() for path in written] == before
+    assert written[1].stat().st_mode & 0o777 == 0o600
+    assert not passphrase.is_weak()
+    output = capsys.readouterr().out
+    assert "days ago" in output, "the age of the K3s that the program carries"
+    for secret in (HCLOUD, CLOUDFLARE, *TOKENS, before[1].strip()):
+        assert secret not in output
+
+
+@pytest.mark.parametrize("weak", ["correct-horse", "a" * 30])
+def test_a_weak_passphrase_is_refused_for_a_new_stack(
+    weak: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(passphrase.VALUE, weak)
+    with pytest.raises(OpsError, match="unset PULUMI_CONFIG_PASSPHRASE"):
+        passphrase.for_a_new_stack()
+
+
+def test_the_hetzner_token_must_be_valid_and_have_write_access(
+    hetzner: FakeHetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = hetzner.app.store.snapshot()
+    inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
+    answer("too short", HCLOUD, "H" * 64, HCLOUD)
+    assert answers.hetzner_token() == HCLOUD
+    output = capsys.readouterr().out
+    assert output.count("Invalid value") == 3
+    assert "Read & Write" in output
+    assert hetzner.app.store.snapshot() == before
+
+
+def test_init_lists_each_missing_cloudflare_permission(
+    cloudflare: FakeCloudflare, answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = cloudflare.app.store.snapshot()
+    for path in ("/zones/*/dns_records", "/certificates"):
+        inject(cloudflare.app, Fault("status", path=path, status=403, code="10000"))
+    answer("y" * 40, CLOUDFLARE, CLOUDFLARE)
+    assert answers.cloudflare_token() == CLOUDFLARE
+    output = capsys.readouterr().out
+    assert "not a valid Cloudflare token" in output
+    assert "is missing the permission DNS Edit, SSL and Certificates Edit" in output
+    assert cloudflare.app.store.snapshot() == before
+
+
+def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
+    answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stack = Stack("prod", REPOSITORY)  # The shipped settings name a registry.
+    answer("unknown-token", "builds-token", "nodes-token", "nodes-token", "builds-token")
+    assert answers.registry_token(stack, "read") == "nodes-token"
+    assert "also has write access" in capsys.readouterr().out
+    assert answers.registry_token(stack, "write") == "builds-token"
+
+
+@pytest.mark.usefixtures("hetzner", "cloudflare")
+@pytest.mark.gate
+def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
+    clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stack = Stack("prod", clone)
+    stack.settings.set("honeydue:services.api.database", {"DB_NAME": "name"})
+    stack.settings.set(
+        "honeydue:services.api.environment", {"S3_BUCKET": "media", "LANGUAGE": "de"}
+    )
+    answer(
+        *("notes", "no", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
+        *("builds-token", "nodes-token"),
+        "no",  # backups
+        *("pg.vendor.net", "", "notes", "notes", "a-password"),
+        "no",  # alerts
+    )
+    init.init(stack)
+    assert stack.settings.checked().image_prefix == "registry.acme.dev/acme/notes"
+    assert not stack.settings.checked().environment
+
+    staging = Stack("staging", clone)
+    answer("", "1", "trial-media", HCLOUD, "pg.vendor.net", "", "trial", "trial", "b-password")
+    init.init(staging)
+    assert "LANGUAGE" in capsys.readouterr().out
+    settings = staging.settings.checked()
+    values = settings.values_of(settings.services["api"])
+    assert values == {"DB_NAME": "trial", "S3_BUCKET": "trial-media", "LANGUAGE": "de"}
+    assert settings.cluster.name == "notes-staging"

@@ -1,0 +1,58 @@
+"""Test repair during a resource replacement, which `make faults` cannot reproduce."""
+
+from __future__ import annotations
+
+import os
+import socket
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from honeydue.errors import OpsError
+from honeydue.release import store
+from ops.commands import rebuild
+from ops.commands.repair import repair
+from ops.pulumi.backend import Exported
+from ops.pulumi.settings import StackSettings
+from ops.vendors.state import put
+from tests.support.minimal_stack import Production, hold_lock, skip_preflight
+
+SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
+
+
+def _after(old: dict[str, Any]) -> list[dict[str, Any]]:
+    state = Exported('{"deployment": {}}')
+    state["resources"] = [{**SERVER, **old}]
+    put(state, {**SERVER, "id": "7"})
+    return list(state["resources"])
+
+
+def test_replaced_resource_is_marked_for_deletion_in_the_state() -> None:
+    (only,) = _after({"id": "6", "pendingReplacement": True})
+    assert only["id"] == "7"
+    new, old = _after({"id": "6"})
+    assert (new["id"], new.get("delete")) == ("7", None)
+    assert (old["id"], old["delete"]) == ("6", True)
+
+
+def test_traffic_is_not_routed_to_a_node_being_replaced(production: Production) -> None:
+    production.maintain("replace honeydue-2")
+    with pytest.raises(OpsError, match="first: ops nodes replace honeydue-2"):
+        repair(production.stack, yes=True)
+
+
+def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
+    production: Production, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
+    monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
+    hold_lock(production, machine=socket.gethostname(), process=os.getppid())
+    with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
+        rebuild.rebuild(production.stack, yes=True)
+
+
+def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
+    state = Exported('{"deployment": {}}')
+    put(state, {"urn": f"{store.ARCHIVE}::history", "type": store.ARCHIVE, "inputs": {}})
+    assert store.read_history(state["resources"]).revisions == []

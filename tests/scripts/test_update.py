@@ -1,0 +1,107 @@
+"""Test `make update` with a fake registry and local Git repositories."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import os
+import runpy
+import subprocess
+from pathlib import Path
+
+import httpx
+import pytest
+
+from rehearsal.home import REPOSITORY
+
+
+def run(command: list[str] | str, folder: Path, **variables: str) -> str:
+    return subprocess.run(
+        command, shell=isinstance(command, str), cwd=folder, env=os.environ | variables,
+        check=True, stdout=subprocess.PIPE, text=True,
+    ).stdout  # fmt: skip
+
+
+def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The registry paginates its tags and requires a token."""
+    for name in ("scripts/update.py", "honeydue/config/versions.py"):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text((REPOSITORY / name).read_text())
+
+    def registry(request: httpx.Request) -> httpx.Response:
+        _, _, version = request.url.path.partition("/manifests/")
+        if request.url.path == "/token":
+            assert request.url.params["scope"] == "pull"
+            return httpx.Response(200, json={"token": "anybody"})
+        if request.headers.get("authorization") != "Bearer anybody":
+            wanted = f'Bearer realm="https://{request.url.host}/token",service="a",scope="pull"'
+            return httpx.Response(401, headers={"www-authenticate": wanted})
+        if version:
+            assert "index" in request.headers["accept"]
+            digest = f"sha256:{hashlib.sha256(version.encode()).hexdigest()}"
+            return httpx.Response(200, headers={"docker-content-digest": digest})
+        if request.url.params.get("last"):
+            return httpx.Response(200, json={"tags": ["18.10-alpine", "0.19.10", "8.9.1-alpine"]})
+        tags = [
+            "3.14.9-alpine",
+            "18.9-alpine",
+            "18.11",
+            "19.0-alpine",
+            "0.19.9",
+            "8.10-alpine",
+            "1.0.0",
+            "latest",
+        ]
+        following = {"link": f'<{request.url.path}?last=latest>; rel="next"'}
+        return httpx.Response(200, json={"tags": tags}, headers=following)
+
+    client = functools.partial(httpx.Client, transport=httpx.MockTransport(registry))
+    monkeypatch.setattr("httpx.Client", client)
+    runpy.run_path(str(tmp_path / "scripts/update.py"))["update_images"]()
+    written = runpy.run_path(str(tmp_path / "honeydue/config/versions.py"))
+    images = [written["REDIS_IMAGE"], *written["DATABASE_IMAGES"].values()]
+    for image, version in zip(images, ("8.9.1-alpine", "18.10-alpine", "0.19.10"), strict=True):
+        assert image.endswith(f":{version}@sha256:{hashlib.sha256(version.encode()).hexdigest()}")
+
+
+def test_make_update_takes_the_newest_release_of_the_same_major_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    who = "git -c user.name=me -c user.email=me@localhost"
+    run(f"git init -q origin && cd origin && {who} commit -q --allow-empty -m 1", tmp_path)
+    run("git tag v4.9.0 && git tag v5.0.0 && git tag sdk/v4.99.0", tmp_path / "origin")
+    run(f"{who} tag -a v4.10.0 -m 'a text of its own'", tmp_path / "origin")
+    commit = run("git rev-parse HEAD", tmp_path / "origin").strip()
+    monkeypatch.setenv("GIT_CONFIG_COUNT", "1")
+    monkeypatch.setenv("GIT_CONFIG_KEY_0", f"url.{tmp_path}/origin.insteadOf")
+    monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/some/thing")
+
+    files = {
+        "scripts/update.py": (REPOSITORY / "scripts/update.py").read_text(),
+        ".gitea/workflows/a.yaml": f"- uses: some/thing@{'0' * 40} # v4.4.0\n",
+        ".gitea/actions/setup/pulumi.sha256": "00  pulumi-v4.4.0-linux-x64.tar.gz\n",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    update = runpy.run_path(str(tmp_path / "scripts/update.py"))
+    update["update_actions"]()
+    written = (tmp_path / ".gitea/workflows/a.yaml").read_text()
+    assert written == f"- uses: some/thing@{commit} # v4.10.0\n"
+
+    monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/pulumi/pulumi")
+    archives = [f"pulumi-v4.10.0-{machine}.tar.gz" for machine in ("linux-arm64", "linux-x64")]
+    lines = [f"{'ab' * 32}  {archive}\n" for archive in archives]
+    published = "".join([*lines, f"{'cd' * 32}  pulumi-v4.10.0-darwin-arm64.tar.gz\n"])
+    monkeypatch.setattr(
+        "httpx.get",
+        lambda url, **_: httpx.Response(200, text=published, request=httpx.Request("GET", url)),
+    )
+    update["update_pulumi"]()
+    assert (tmp_path / ".gitea/actions/setup/pulumi.sha256").read_text() == "".join(lines)
+
+    before = {tmp_path / name: text for name, text in files.items()}  # none of it is committed
+    subprocess.run(update["undo"](before).split(), cwd=tmp_path, check=True)
+    assert {file: file.read_text() for file in before} == before
