@@ -13,9 +13,9 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import commands
-from honeydue.clients.pulumi_internals import hide_abandoned_program
 from rehearsal.tools import binaries
 
+pytest.register_assert_rewrite("tests.support")
 pytest_plugins = ["tests.support.fixtures"]
 
 
@@ -32,11 +32,6 @@ _OWN_PRODUCTION = (
     *("test_incidents.py", "test_verification.py"),
     *("test_nodes.py", "test_plain_pulumi.py", "test_your_application.py"),
 )
-
-
-def pytest_sessionstart() -> None:
-    """Install our hook after pytest's, because tests run Pulumi programs in this process."""
-    hide_abandoned_program()
 
 
 @pytest.fixture(autouse=True, scope="session")

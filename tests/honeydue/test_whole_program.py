@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import json
 import subprocess
 import sys
@@ -201,3 +203,16 @@ with unittest.mock.patch("honeydue.release.begin.read_plan", side_effect={error}
     )
     assert result.returncode != 0
     assert ("Traceback" in result.stderr) == is_shown
+
+
+def test_a_failed_run_leaves_no_task_for_a_later_test(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_at_the_network(resource: Recorded) -> Mapping[str, Any]:
+        if resource.type == "hcloud:index/network:Network":
+            raise ZeroDivisionError
+        return vendor(resource)
+
+    with pytest.raises(ZeroDivisionError):
+        rerun(monkeypatch, outputs=fail_at_the_network)
+    tasks = [one for one in gc.get_objects() if type(one) is asyncio.Task]
+    assert [task for task in tasks if not task.done()] == []
+    gc.collect()  # A coroutine that was never awaited warns now, which fails this test.

@@ -17,7 +17,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 from zlib import crc32
@@ -250,22 +250,39 @@ def record(
     recording = Recording()
     # Match Pulumi's Python host. Otherwise asyncio logs an error for each output that awaited it.
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
-    loop = asyncio.new_event_loop()
-    asyncio.set_event_loop(loop)
-    try:
+
+    def run() -> pulumi.Output[None]:
+        program()
+        exports = getattr(runtime_settings.get_root_resource(), "outputs", {})
+        return pulumi.Output.all(**exports).apply(recording.exports.update)
+
+    with _event_loop():
         runtime_settings.configure(runtime_settings.Settings(project="honeydue", stack=stack))
         runtime_settings.set_root_resource(None)  # type: ignore[arg-type]  # as it is at first
         monitor = _Monitor(recording, outputs, call)
         mocks.set_mocks(monitor.mocks, "honeydue", stack, preview, monitor=monitor)
-
-        def run() -> pulumi.Output[None]:
-            program()
-            exports = getattr(runtime_settings.get_root_resource(), "outputs", {})
-            return pulumi.Output.all(**exports).apply(recording.exports.update)
-
         pulumi.runtime.test(run)()  # type: ignore[no-untyped-call]  # the SDK's
-    finally:
-        with suppress(RuntimeError):
-            loop.close()
-        asyncio.set_event_loop(None)
     return recording
+
+
+@contextmanager
+def _event_loop() -> Iterator[None]:
+    """Provide an event loop, and leave none of its tasks or threads behind.
+
+    After an error, the SDK abandons its other tasks. The garbage collector would otherwise find
+    them during a later test, and fail that test with a warning.
+    """
+    with asyncio.Runner() as runner:
+        try:
+            yield
+        finally:
+            runner.run(_cancel_other_tasks())
+
+
+async def _cancel_other_tasks() -> None:
+    while tasks := asyncio.all_tasks() - {asyncio.current_task()}:  # A task may create others.
+        # Let them start. A task that is cancelled earlier never awaits the coroutines it was given.
+        await asyncio.sleep(0)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

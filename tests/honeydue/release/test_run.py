@@ -78,7 +78,6 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     assert "all pods at once" not in steps.done, "only a rollback may"
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
 @pytest.mark.parametrize(
     "failing",
     [
@@ -99,7 +98,6 @@ def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, fail
     assert [step for step in steps.done if step in ORDER] == expected
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
 @pytest.mark.parametrize("left_out", ["revision-started", "release", "configuration-config-api"])
 def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     monkeypatch: pytest.MonkeyPatch, left_out: str
