@@ -25,13 +25,8 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
 
-_SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_lifecycle.py": 2, "test_destroy.py": 3}
-"""The sort order of the test files that must run first or last."""
-_OWN_PRODUCTION = (
-    *("test_moving_in.py", "test_redis.py", "test_services.py", "test_upgrade.py"),
-    *("test_incidents.py", "test_verification.py"),
-    *("test_nodes.py", "test_plain_pulumi.py", "test_your_application.py"),
-)
+_WITH_REGISTRY = ("test_browser.py", "test_miniflux.py", "test_pod_network.py")
+"""These rehearsals use the same registry port, so they must run one after another."""
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -64,24 +59,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _place(item: pytest.Item) -> int:
-    if item.path.parent.name == "e2e":
-        return _SHARED_PRODUCTION.get(item.path.name, 1)
-    return 4 if any(item.get_closest_marker(name) for name in ("cluster", "images")) else 5
+    if item.path.name in _WITH_REGISTRY:
+        return 0
+    return 1 if item.path.parent.name == "e2e" else 2
 
 
 class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
-    """Distribute test files between the two workers of `make test`, one per CI core.
-
-    Two directories are not split, because their tests share a rehearsal or a cluster.
-    """
+    """Distribute whole test files between the workers."""
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
-        folder, _, name = file.rpartition("/")
-        if name in ("test_browser.py", "test_miniflux.py", "test_pod_network.py"):
-            return "the registry's port"
-        is_shared = folder == "tests/e2e"
-        return folder if is_shared and name not in _OWN_PRODUCTION else file
+        return "the registry's port" if file.endswith(_WITH_REGISTRY) else file
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import pulumi
 from pulumi_kubernetes.apps import v1 as apps
@@ -25,6 +25,12 @@ from honeydue.config.timeouts import rollout_seconds
 from honeydue.images.images import Images
 from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
+
+READY_SECONDS: Final = 5
+"""How long a new pod must stay ready before the rollout continues."""
+WORKER_READY_SECONDS: Final = 10
+"""The same for a service without a port. It may have no probe, so only this delay keeps a pod that
+crashes on startup from counting as a successful rollout."""
 
 Ports = dict[int, tuple[str, int | str]]
 """Maps each Service port to its name and target port."""
@@ -133,9 +139,7 @@ class Workloads(pulumi.ComponentResource):
             "replicas": self._replicas(service),
             "revision_history_limit": 10,
             "progress_deadline_seconds": rollout_seconds(service.start_seconds),
-            # A service without a port may have no probe. The delay keeps a pod that crashes on
-            # startup from counting as a successful rollout.
-            "min_ready_seconds": 5 if service.port else 10,
+            "min_ready_seconds": READY_SECONDS if service.port else WORKER_READY_SECONDS,
             "selector": {"match_labels": {NAME: service.name}},
             "strategy": strategy(singleton=service.singleton),
             "template": self._pod(service),

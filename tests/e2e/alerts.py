@@ -4,6 +4,7 @@ import time
 
 from rehearsal.clouds.healthchecks import FakeHealthchecks
 from rehearsal.home import Home
+from tests.e2e.setups import set_constant
 from tests.support.operator import Operator
 
 
@@ -24,3 +25,8 @@ def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str
         assert len(healthchecks.pings(check, started_at)) < 6, text
         assert time.time() - started_at < 600, "the heartbeat sent no ping"
         time.sleep(1)
+
+
+def shorten_the_interval(operator: Operator) -> None:
+    """Call this before the first deploy. A normal deploy may then raise an alert."""
+    set_constant(operator, "honeydue.alerts.monitor.INTERVAL_SECONDS", 15)

@@ -1,7 +1,7 @@
-"""A simulated production that the tests in this directory share.
+"""Gives each test file its own rehearsal, and replaces it after a failed test.
 
-The tests run in sequence. Each must leave every node Ready and the preview empty.
-test_lifecycle.py and test_destroy.py run last.
+A file or a test selects its setup with `pytest.mark.production(setup=…)`; see setups.py. Every
+test must pass on a new rehearsal, and after the earlier tests of its file.
 """
 
 from __future__ import annotations
@@ -10,40 +10,53 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.operator import OPS, STACK_FILE, Operator
+from rehearsal import serve
+from rehearsal.home import Home
+from tests.e2e.setups import Setup, one_node
+from tests.support.operator import Operator
 from tests.support.user import User
 
 
-@pytest.fixture(scope="package")
-def first_run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, str]]:
-    """Run `make rehearse` in a new checkout. Yield the operator and the output."""
-    newcomer = Operator.in_folder(tmp_path_factory.mktemp("production"))
-    result = newcomer.rehearsal()
-    try:
-        assert result.code == 0, result.text
-        yield newcomer, result.out
-    finally:
-        newcomer.rehearsal("reset")
+class Rehearsals:
+    """Runs at most one rehearsal, and reuses it for consecutive tests with the same setup."""
+
+    def __init__(self, folders: pytest.TempPathFactory) -> None:
+        self._folders = folders
+        self._operator: Operator | None = None
+        self._setup: Setup | None = None
+
+    def get(self, setup: Setup) -> Operator:
+        if self._operator and self._setup is setup and serve.serving(Home(self._operator.home)):
+            return self._operator
+        self.discard()
+        self._operator = Operator.in_folder(self._folders.mktemp("e2e"))
+        setup(self._operator)
+        self._setup = setup
+        return self._operator
+
+    def discard(self) -> None:
+        if self._operator:
+            self._operator.rehearsal("reset")
+        self._operator = self._setup = None
 
 
-@pytest.fixture(scope="package")
-def operator(first_run: tuple[Operator, str]) -> Operator:
-    """Return the operator of the shared, running production."""
-    return first_run[0]
+@pytest.fixture(scope="module")
+def rehearsals(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rehearsals]:
+    rehearsals = Rehearsals(tmp_path_factory)
+    yield rehearsals
+    rehearsals.discard()
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture
+def operator(rehearsals: Rehearsals, request: pytest.FixtureRequest) -> Iterator[Operator]:
+    """Yield the operator of a rehearsal in which no test has failed."""
+    marker = request.node.get_closest_marker("production")
+    failures = request.session.testsfailed
+    yield rehearsals.get(marker.kwargs["setup"] if marker else one_node)
+    if request.session.testsfailed > failures:
+        rehearsals.discard()
+
+
+@pytest.fixture
 def user(operator: Operator) -> User:
     return User(operator)
-
-
-@pytest.fixture(autouse=True)
-def _restore_after_failure(operator: Operator, request: pytest.FixtureRequest) -> Iterator[None]:
-    """Restore production after a failed test, so that later tests are unaffected."""
-    file, failed = operator.checkout / STACK_FILE, request.session.testsfailed
-    before = file.read_text()
-    yield
-    if request.session.testsfailed > failed:
-        file.write_text(before)
-        operator.run("pulumi", "cancel", "--yes")
-        operator.run(*OPS, "rebuild", "--yes", "--allow-danger")

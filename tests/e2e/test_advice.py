@@ -9,6 +9,9 @@ import time
 import httpx
 import pytest
 
+from tests.e2e.setups import (
+    rehearse,
+)
 from tests.support.actions import (
     KUBECTL,
     ROLLBACK,
@@ -22,7 +25,7 @@ from tests.support.actions import (
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=rehearse)]
 
 
 def advice(operator: Operator) -> list[str]:

@@ -1,14 +1,27 @@
-"""The heartbeat reports real faults and their recovery, at its real interval."""
+"""The heartbeat reports real faults and their recovery. test_rebuild.py loses its node."""
 
 import re
 
 import pytest
 
-from tests.e2e.alerts import wait_for_ping
+from tests.e2e.alerts import shorten_the_interval, wait_for_ping
+from tests.e2e.setups import (
+    one_node,
+)
 from tests.support.actions import KUBECTL, SET
 from tests.support.operator import OPS, STACK_FILE, Operator
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+def frequent_heartbeat(operator: Operator) -> None:
+    shorten_the_interval(operator)
+    one_node(operator)
+
+
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.long,
+    pytest.mark.production(setup=frequent_heartbeat),
+]
 
 
 def test_outages_are_reported_with_fixes_that_work(operator: Operator) -> None:
@@ -22,15 +35,6 @@ def test_outages_are_reported_with_fixes_that_work(operator: Operator) -> None:
     operator.must("sh", "-c", re.findall("fix: (.*pulumi config .*)", text)[0] + " --yes")
     assert operator.must(*redis, "SET", "task", "kept") == "OK\n"
     operator.must(*redis, "DEL", "large")
-    wait_for_ping(operator, "No problems")
-
-
-def test_the_loss_of_its_own_node_is_reported(operator: Operator) -> None:
-    query = ("get", "pods", "--output=jsonpath={.items[0].spec.nodeName}")
-    node = operator.must("kubectl", "-n", "honeydue-heartbeat", *query)
-    operator.rehearsal("lose", "server", node)
-    wait_for_ping(operator, f"{node}: down", "fix: PULUMI_STACK=rehearsal ops rebuild")
-    operator.must(*OPS, "rebuild", "--yes")
     wait_for_ping(operator, "No problems")
 
 

@@ -16,11 +16,14 @@ import pytest
 from honeydue.clients.waiting import wait_until
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
+from tests.e2e.setups import (
+    three_nodes,
+)
 from tests.support.actions import SET, set_commit
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
 from tests.support.user import User
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.production(setup=three_nodes)]
 
 REBUILD: Final = "ops rebuild --yes --stack rehearsal"
 

@@ -22,11 +22,6 @@ from tests.support.operator import Operator
 pytestmark = [pytest.mark.images, pytest.mark.long]
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """This test has its own production."""
-
-
 def publish(archive: Path) -> str:
     """Serve an image archive as a public registry would. Return the image's name."""
     with tarfile.open(archive) as tar:

@@ -15,75 +15,37 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from rehearsal.home import REPOSITORY
-from rehearsal.tools.binaries import traefik_drops_queries
+from rehearsal import images
+from rehearsal.database import NAME, Postgres
+from rehearsal.home import REPOSITORY, Home
 from tests.support.actions import (
     DEPLOY,
+    KUBECTL,
+    PSQL,
     ROLLBACK,
     SERVICES,
+    SET,
     change,
     commit_web,
     objects,
     output_of,
+    runs,
     set_secret,
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator
 from tests.support.user import User
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 PAGE: Final = (REPOSITORY / "docs/book/11-everyday-tasks.md").read_text()
 LINES: Final = re.findall(r"(?m)^\| .* \| `(.*)` \|$", PAGE.partition("## Not offered")[0])
 SERVICE_LINES: Final = [line for line in LINES if re.match(r"\w+: ", line)]
-PSQL: Final = (*OPS, "database", "psql")
 USERS: Final = "anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="  # Her password is "secret".
 ANNA: Final = {"Authorization": f"Basic {base64.b64encode(b'anna:secret').decode()}"}
 API, ADMIN = "api.honeydue.test", "admin.honeydue.test"
 
 
-def runs(operator: Operator) -> list[str]:
-    return [
-        name for kind in ("pods", "secrets") for name in objects(operator, kind) if "-run-" in name
-    ]
-
-
-def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: User) -> None:
-    result = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
-    assert (result.code, result.out) == (0, "42\na\n"), result.text
-    result = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
-    assert result.code == 3, result.text
-    with operator.terminal(*PSQL) as terminal:
-        output = terminal.wait_for("If you don't see a prompt")
-        output += terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
-        assert output.count("psql (") <= 1
-        terminal.wait_for("\n", typed="\\q\n")
-        assert terminal.process.wait() == 0
-    user.soon(lambda: not runs(operator))
-
-
-@pytest.mark.parametrize("query", ["", "?token=s3cret"])
-def test_logs_and_status_show_the_requests_without_their_queries(
-    operator: Operator, user: User, query: str
-) -> None:
-    if query and not traefik_drops_queries():
-        pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
-    step = f"step{len(query)}"
-    for number in range(6):  # The edge sends each request to a different node.
-        user.request(API, path=f"/{step}-{number}{query}")
-    result = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
-    assert result.code == 0, result.text
-    assert "Rotated log files" in result.err, "it says what it has not read"
-    lines = result.out.splitlines()
-    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
-    assert len({line.split()[3] for line in lines}) > 1, "from several pods"
-    counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
-    assert counted
-    assert int(counted[1].replace(",", "")) >= 6
-    assert "choose one of api, " in operator.run(*OPS, "logs", "apy").err
-
-
-@pytest.mark.long
 def test_logs_follow_through_a_rollout(operator: Operator) -> None:
     before = objects(operator, "pods")
     with operator.terminal(*OPS, "logs", "admin", "-f") as terminal:
@@ -97,7 +59,6 @@ def test_logs_follow_through_a_rollout(operator: Operator) -> None:
         assert terminal.process.wait() == 130
 
 
-@pytest.mark.long
 def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
     operator: Operator, user: User
 ) -> None:
@@ -128,7 +89,6 @@ def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
     output_of(operator, *ROLLBACK)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("middleware", "cause"),
     [
@@ -159,7 +119,6 @@ def test_an_invalid_middleware_changes_no_service_or_route(
     operator.up()
 
 
-@pytest.mark.long
 def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Path) -> None:
     """Run the commands outside the repository wherever the page allows it."""
     (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
@@ -191,12 +150,10 @@ def merged(old: Any, new: Any) -> Any:
     return old | both
 
 
-@pytest.mark.long
 def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     settings = file.read_text()
-    operator.behave("admin", "ok", "12")  # Earlier tests rolled back the last commit.
-    operator.must("git", "init", "--quiet", "../web")
+    operator.behave("admin", "ok", "12")  # Another test may have rolled back the last commit.
     commit_web(operator, "first")
     for name, value in (("SMS_KEY", "a-key"), ("NPM_TOKEN", "a-token"), ("ADMIN_USERS", USERS)):
         set_secret(operator, name, value)
@@ -239,3 +196,45 @@ def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: 
     file.write_text(settings)
     operator.up()
     assert not objects(operator, "middlewares")
+
+
+def test_a_new_token_overwrites_a_manually_edited_secret(operator: Operator) -> None:
+    create = (
+        "create secret docker-registry gitea-credentials --docker-username=a --docker-password=b"
+    )
+    manual = f"kubectl -n honeydue {create} --dry-run=client -o yaml | kubectl apply -f -"
+    operator.must("sh", "-c", manual)
+    operator.must(*SET, "--secret", "docker:registryAuth[0].password", typed="a-newer-token")
+    operator.up()
+    operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")
+
+
+def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) -> None:
+    server, rules = (
+        Postgres(operator.home / "database"),
+        operator.home / "database/data/pg_hba.conf",
+    )
+    operator.must(*OPS, "database", "backup")
+    server.admin(f"ALTER ROLE {NAME} PASSWORD 'changed-this-morning'")
+    rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")
+    server.admin("SELECT pg_reload_conf()")
+    setting = ("--secret", "--path", "honeydue:secrets.POSTGRES_PASSWORD")
+    operator.must("pulumi", "config", "set", *setting, typed="changed-this-morning")
+    (operator.home / "app/migration.sql").touch()
+    images.commit(Home(operator.home), "A migration")
+    result = operator.run(*OPS, "deploy", "--yes")
+    rules.write_text("local all all trust\n")
+    server.admin("SELECT pg_reload_conf()")
+    assert result.code == 0, result.text
+    assert "database: store" in result.out
+    assert re.search(r"ago .* before \w{7}\n.* manual", operator.must(*OPS, "database"))
+
+
+def test_one_backup_runs_at_a_time(operator: Operator) -> None:
+    for name in ("first", "second"):
+        operator.must(*KUBECTL, "create", "job", name, "--from=cronjob/database-backup")
+    assert "stored" in operator.must(*OPS, "database", "backup")
+    operator.must(
+        *KUBECTL, "wait", "job", "first", "second", "--for=condition=Complete", "--timeout=5m"
+    )
+    assert "exceeded quota" in operator.must(*KUBECTL, "get", "events")

@@ -1,6 +1,6 @@
 """Incidents in which two things go wrong, on the official Kubernetes provider.
 
-Each test continues from the previous one, and runs the printed advice literally.
+Each test runs the printed advice literally.
 """
 
 from __future__ import annotations
@@ -8,12 +8,14 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Iterator
 
 import pytest
 
 from rehearsal.database import Postgres
 from rehearsal.home import Home
+from tests.e2e.setups import (
+    one_node_with_a_migration,
+)
 from tests.support.actions import (
     DEPLOY,
     KUBECTL,
@@ -27,24 +29,17 @@ from tests.support.actions import (
     output_of,
     paste,
     set_commit,
-    small_production,
     templates,
 )
 from tests.support.operator import OPS, Operator
 from tests.support.releases import PASSWORD, USERS
 from tests.support.user import User, repeating
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
-
-
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    yield from small_production(tmp_path_factory.mktemp("incidents"), api_replicas=1)
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.gate,
+    pytest.mark.production(setup=one_node_with_a_migration),
+]
 
 
 def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: Operator) -> None:
@@ -68,6 +63,7 @@ def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Op
     good = operator.settings()["honeydue:release"]
     operator.behave("admin", "ok", "1")
     output_of(operator, *DEPLOY)
+    assert operator.changes() == {}
     output_of(operator, *ROLLBACK)
     operator.must(*SET, "honeydue:database.directHost", "direct.honeydue.test")
     paste(operator, "only the settings: (.*)", output_of(operator, *DEPLOY, code=1))
@@ -76,15 +72,29 @@ def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Op
     assert (settings["commit"], settings["changed"]) == (good, ["database.directHost"])
 
 
-def test_a_restore_to_another_server_switches_the_backups_and_the_migration(
+def test_a_restore_to_another_server_recovers_the_data_and_switches_backups_and_the_migration(
     operator: Operator,
 ) -> None:
-    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    server, database = Postgres(operator.home / "database"), (*OPS, "database")
+    server.query("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
+    operator.must(*SET, "honeydue:database.directHost", "direct.honeydue.test")
+    assert "stored" in operator.must(*database, "backup")
+    operator.kill_at("fetch", *database, "verify")
+    assert "restored 1 tables with 1000 rows" in operator.must(*database, "verify")
+    assert re.search("backups +backup .* ago, restore test .* ago", operator.must(*OPS, "status"))
+    server.query("DELETE FROM people")
+
+    restore = (*database, "restore", "latest", "restored", "--server", "pg2.honeydue.test", "--yes")
+    advice = output_of(operator, *restore)
+    assert server.query("SELECT count(*) FROM people", database="restored") == "1000"
+    assert server.query("SELECT count(*) FROM people") == "0", "the live database is unchanged"
+    assert re.search("(?s)already exists.*fix: choose another name", operator.run(*restore).err)
+
+    earlier = migrations(operator)
     operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "SET", "session", "7")
-    restore = ("restore", "latest", "restored", "--server", "pg2.honeydue.test", "--yes")
-    advice = output_of(operator, *OPS, "database", *restore)
     assert "preDeploy of api will run" in paste(operator, r"(?m)^  ((?:pulumi|kubectl) .*)", advice)
-    assert migrations(operator)
+    assert migrations(operator) - earlier
+    assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"
     login = objects(operator, "secrets")["database-login"]["data"]
     assert base64.b64decode(login["PGHOST"]) == b"pg2.honeydue.test"
     assert operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "DBSIZE") == "0\n"
@@ -114,7 +124,8 @@ def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_
     operator: Operator,
 ) -> None:
     image = templates(operator)["api"]["spec"]["containers"][0]["image"]
-    set_commit(operator, "api", "ok", "2")  # The worker still crashes.
+    operator.behave("worker", "crashes")
+    set_commit(operator, "api", "ok", "2")
     output_of(operator, *UP, code=1)
     backup = operator.revisions()[-1]["backup"]
     old_api = Home(operator.home).clouds / "images" / f"{image.partition('@')[2]}.failure"

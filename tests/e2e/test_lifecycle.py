@@ -1,22 +1,21 @@
-"""The basic lifecycle: a deploy, a rollback, a failed deploy and a database restore."""
+"""The end-to-end test of `make test`: a deploy and a rollback on the real engine."""
 
 from __future__ import annotations
 
 import json
-import re
-import shlex
 from datetime import datetime
+from functools import partial
 
 import pytest
 
-from rehearsal.database import NAME, Postgres
-from tests.support.actions import SET
+from tests.e2e.setups import (
+    one_node,
+)
+from tests.support.actions import SET, templates
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
-pytestmark = pytest.mark.cluster
-
-DATABASE = (*OPS, "database")
+pytestmark = [pytest.mark.cluster, pytest.mark.production(setup=partial(one_node, api_replicas=2))]
 
 
 def seconds_between_the_new_pods(operator: Operator) -> float:
@@ -27,7 +26,7 @@ def seconds_between_the_new_pods(operator: Operator) -> float:
     words = ("get", "pods", "-l", "app.kubernetes.io/name=api", "--output=json")
     pods = json.loads(operator.must("kubectl", "-n", "honeydue", *words))["items"]
     times = sorted(datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) for pod in pods)
-    return (times[-1] - times[-3]).total_seconds()
+    return (times[-1] - times[-2]).total_seconds()
 
 
 def test_a_deploy_applies_code_and_settings_and_a_rollback_reverts_both(
@@ -37,56 +36,14 @@ def test_a_deploy_applies_code_and_settings_and_a_rollback_reverts_both(
     operator.must(*git, "commit", "--quiet", "--allow-empty", "--message=second")
     second = operator.must(*git, "rev-parse", "--short=7", "HEAD").strip()
     user.soon(lambda: user.statuses() == {200})
-    before = operator.settings()
+    before, pods = operator.settings(), templates(operator)
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
     operator.must(*OPS, "deploy", second, "--yes")
     assert operator.settings()["honeydue:release"] == second
-    assert operator.changes() == {}
+    assert templates(operator) != pods
     operator.must(*OPS, "rollback", "--yes")
+    assert templates(operator) == pods
     assert seconds_between_the_new_pods(operator) < 5, "they start at once"
     assert operator.settings()["honeydue:release"] == before["honeydue:release"]
     assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
-    assert operator.changes() == {}
-
-
-def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
-    operator: Operator,
-) -> None:
-    before = operator.settings()
-    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
-    operator.behave("api", "crashes")
-    result = operator.run(*OPS, "deploy", "--yes")
-    operator.behave("api", "ok")
-    print(result.text)
-    assert result.code == 3
-    assert len(result.text.splitlines()) <= 36, "it fits on a screen"
-    assert "| panic: this commit crashes" in result.text
-    assert f"({before['honeydue:release']}), the same release" in result.out.splitlines()[-1]
-    assert operator.settings()["honeydue:environment"]["EMAIL_PORT"] == 2525
-    operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
-    assert operator.changes() == {}
-
-
-@pytest.mark.gate
-def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) -> None:
-    server = Postgres(operator.home / "database")
-    server.query("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
-    assert "stored" in operator.must(*DATABASE, "backup")
-    operator.kill_at("fetch", *DATABASE, "verify")
-    assert "restored 1 tables with 1000 rows" in operator.must(*DATABASE, "verify")
-    assert re.search("backups +backup .* ago, restore test .* ago", operator.must(*OPS, "status"))
-    server.query("DELETE FROM people")
-    restore = (*DATABASE, "restore", "latest", "honeydue_2", "--yes")
-    change, deploy = map(shlex.split, re.findall("pulumi .*", operator.must(*restore)))
-    assert server.query("SELECT count(*) FROM people", database="honeydue_2") == "1000"
-    assert server.query("SELECT count(*) FROM people") == "0", "the live database is unchanged"
-    refused = operator.run(*restore)
-    assert "already exists" in refused.err
-    assert "fix: choose another name" in refused.err
-    assert deploy == ["pulumi", "up"]
-    operator.must(*change)
-    operator.up()
-    assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "honeydue_2"
-    operator.must(*change[:-1], NAME)
-    operator.up()
     assert operator.changes() == {}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,17 +17,33 @@ from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.service import why_not
 from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
+from tests.e2e.setups import (
+    rehearse,
+    shrink,
+)
 from tests.support.actions import DEPLOY, SERVICES, change, output_of, set_secret, templates
 from tests.support.operator import OPS, Operator
 from tests.support.releases import USERS
 from tests.support.user import User
 
-pytestmark = [pytest.mark.images, pytest.mark.long]
-
 MINIFLUX: Final = GoProgram("miniflux", WRAPPERS / "miniflux", "miniflux.app/v2")
 # As in the official image, the binary is the CMD, and there is no ENTRYPOINT.
 DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
+
+
+def no_application(operator: Operator) -> None:
+    """Deploy a rehearsal with no application pods and none of honeyDue's settings."""
+    if reason := why_not():
+        pytest.skip(reason)
+    shrink(operator)
+    for setting in ("environment", "secrets", "database", "registry", "app", "release"):
+        operator.edit(f"honeydue:{setting}", lambda _: {})
+    operator.edit(SERVICES, lambda _: {"none": {"image": f"none@sha256:{'0' * 64}", "replicas": 0}})
+    rehearse(operator, "--images")
+
+
+pytestmark = [pytest.mark.images, pytest.mark.long, pytest.mark.production(setup=no_application)]
 
 
 def documented_services(image: str) -> dict[str, Any]:
@@ -55,28 +70,6 @@ def set_database(operator: Operator, name: str) -> None:
     operator.edit("honeydue:database", lambda _: {**server, "name": name})
     setting = ("--secret", "--path", "honeydue:database.password")
     operator.must("pulumi", "config", "set", *setting, typed="canary-password/@")
-
-
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """This test has its own production."""
-
-
-@pytest.fixture
-def operator(tmp_path: Path) -> Iterator[Operator]:
-    """Yield a rehearsal with no application pods and none of honeyDue's settings."""
-    if reason := why_not():
-        pytest.skip(reason)
-    operator = Operator.in_folder(tmp_path)
-    for setting in ("environment", "secrets", "database", "registry", "app", "release"):
-        operator.edit(f"honeydue:{setting}", lambda _: {})
-    operator.edit(SERVICES, lambda _: {"none": {"image": f"none@sha256:{'0' * 64}", "replicas": 0}})
-    try:
-        result = operator.rehearsal("--images")
-        assert result.code == 0, result.text
-        yield operator
-    finally:
-        operator.rehearsal("reset")
 
 
 def test_miniflux_starts_only_after_its_migration(

@@ -5,15 +5,16 @@ from __future__ import annotations
 import random
 import re
 from base64 import b64encode
-from collections.abc import Iterator
 
 import pytest
 
 from ops.moving.behaviour import SECURITY_HEADERS
+from tests.e2e.setups import (
+    rehearse,
+    set_constant,
+)
 from tests.support.operator import OPS, STACK_FILE, Operator
 from tests.support.user import User
-
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 API, APP, ADMIN = (f"{name}.honeydue.test" for name in ("api", "app", "admin"))
 HOSTS = (API, APP, ADMIN, "honeydue.test", "www.honeydue.test")
@@ -31,34 +32,21 @@ STEPS = {  # what `move` prints → the seconds that this step takes
 }
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    """Yield an operator after steps 1 and 2. The tokens are already set, so `init` prompts once."""
-    operator = Operator.in_folder(tmp_path_factory.mktemp("moving"))
+def ready_to_move(operator: Operator) -> None:
+    """Follow steps 1 and 2. The tokens are already set, so `init` prompts once."""
     # Skip two waits: fake DNS updates instantly, and the sample has no tasks on the hour.
-    for name, wait, none in (
-        ("honeydue/config/timeouts.py", "EDGE_SECONDS: Final = 30", "EDGE_SECONDS: Final = 2"),
-        ("ops/moving/command.py", "range(1, 55)", "range(60)"),
-    ):
-        file = operator.checkout / name
-        file.write_text(file.read_text().replace(wait, none))
-    try:
-        result = operator.rehearsal("old")
-        assert result.code == 0, result.text
-        operator.edit("honeydue:cluster", lambda old: {**old, "nodes": old["nodes"][:1]})
-        operator.edit("honeydue:secrets", lambda _: {})
-        old = operator.home / "old"
-        output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
-        (operator.home / "init.log").write_text(output)
-        operator.up()
-        yield operator
-    finally:
-        operator.rehearsal("reset")
+    set_constant(operator, "honeydue.config.timeouts.EDGE_SECONDS", 2)
+    set_constant(operator, "ops.moving.command.QUIET_MINUTES", range(60))
+    rehearse(operator, "old")
+    operator.edit("honeydue:cluster", lambda old: {**old, "nodes": old["nodes"][:1]})
+    operator.edit("honeydue:secrets", lambda _: {})
+    old = operator.home / "old"
+    output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
+    (operator.home / "init.log").write_text(output)
+    operator.up()
+
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=ready_to_move)]
 
 
 def users_are_at(operator: Operator) -> set[str]:
@@ -75,9 +63,9 @@ def in_the_old_cluster(operator: Operator, *words: str) -> str:
     return operator.must("kubectl", kubeconfig, "--namespace=honeydue", *words)
 
 
-def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> None:
+def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) -> None:
     def read(service: str, path: str) -> str:
-        return mover.must(
+        return operator.must(
             "kubectl", "-n", "honeydue", "exec", f"deploy/{service}", "--", "cat", path
         )
 
@@ -87,39 +75,39 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> 
     assert "SECRET_KEY" not in variables
     assert variables["HOOK_URL"] == "https://api.honeydue.test/hooks"
     assert "AAAA" in read("api", variables["APNS_AUTH_KEY_PATH"])
-    output = (mover.home / "init.log").read_text()
-    plaintext = (mover.checkout / STACK_FILE).read_text() + output
+    output = (operator.home / "init.log").read_text()
+    plaintext = (operator.checkout / STACK_FILE).read_text() + output
     for secret in ("hYv1u8Zr5Qk", "-in-a-configmap", "rehearsal%40", "metrics-token", "{SHA}"):
         assert secret not in plaintext
-    services = mover.settings()["honeydue:services"]
+    services = operator.settings()["honeydue:services"]
     assert {*services} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
-    assert (mover.home / "old/sent").read_text().count("ran migrate up") == 2
+    assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
         *("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")
     ]
-    assert mover.revisions()[0]["commits"]["api"] == "inherited", (
+    assert operator.revisions()[0]["commits"]["api"] == "inherited", (
         "`latest` is not built from the checkout"
     )
-    assert users_are_at(mover) == {"old"}
+    assert users_are_at(operator) == {"old"}
 
 
-def test_move_rejects_the_new_cluster_as_the_old_one(mover: Operator) -> None:
+def test_move_rejects_the_new_cluster_as_the_old_one(operator: Operator) -> None:
     for direction in ((), ("--back",)):
-        result = mover.run(*MOVE, *direction, str(mover.home / "kubeconfig"))
+        result = operator.run(*MOVE, *direction, str(operator.home / "kubeconfig"))
         assert "cannot access the old cluster" in result.err
 
 
-def test_each_response_difference_blocks_the_move_until_accepted(mover: Operator) -> None:
-    file = mover.checkout / STACK_FILE
+def test_each_response_difference_blocks_the_move_until_accepted(operator: Operator) -> None:
+    file = operator.checkout / STACK_FILE
     before = file.read_text()
-    api = mover.settings()["honeydue:services"]["api"]
+    api = operator.settings()["honeydue:services"]["api"]
     without = {"api": {**api, "hosts": ["api", "@"]}}
-    mover.edit(
+    operator.edit(
         "honeydue:services", lambda t: t | without | {"admin": {**t["admin"], "middlewares": []}}
     )
-    mover.up()
-    refused = mover.run(*MOVE)
+    operator.up()
+    refused = operator.run(*MOVE)
     assert refused.code == 1
     assert "the middleware admin-auth of the route" in refused.out
     lines = dict(re.findall(r"(?m)^    (\w{6})  (\S+ +.*)$", refused.err))
@@ -127,28 +115,28 @@ def test_each_response_difference_blocks_the_move_until_accepted(mover: Operator
         f"{ADMIN}/ returns 200 instead of 401",
         "www.honeydue.test/ returns 404 instead of 200",
     ]
-    still = mover.run(*MOVE, "--accept", [*lines][1])
+    still = operator.run(*MOVE, "--accept", [*lines][1])
     assert (still.code, ADMIN in still.err, "www" in still.err) == (1, True, False)
-    assert users_are_at(mover) == {"old"}
+    assert users_are_at(operator) == {"old"}
     file.write_text(before)
-    mover.up()
+    operator.up()
 
 
-def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
-    user = User(mover)
+def test_killed_moves_lose_no_request_and_no_task(operator: Operator) -> None:
+    user = User(operator)
     dice = random.Random(1)
     back = (*MOVE, "--back")
 
     def kill(move: tuple[str, ...], step: str) -> None:
         """Kill the move during this step, then run a different command."""
-        mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
-        before = users_are_at(mover)
+        operator.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
+        before = users_are_at(operator)
         typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
-        result = mover.run(*typed)
+        result = operator.run(*typed)
         print(move, step, typed, result.code, result.text[-700:], flush=True)
         assert "Traceback" not in result.text
-        assert users_are_at(mover) == before, "only `move` moves users"
-        section = mover.settings()["honeydue:move"]
+        assert users_are_at(operator) == before, "only `move` moves users"
+        section = operator.settings()["honeydue:move"]
         if "pulumi" not in typed and section["users"] != section["worker"]:
             assert "ops move" in result.text
 
@@ -156,23 +144,23 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
         for move in (MOVE, back):
             for step in STEPS:  # Each run resumes the previous, killed one.
                 kill(move, step)
-            mover.must(*move)
+            operator.must(*move)
         # Each run reverses direction from where the previous one was killed.
         for step in ("for DNS to propagate", "tasks and changed Redis keys"):
             kill(MOVE, step)
             kill(back, step)
         kill(MOVE, "starting the")
-        mover.must(*back)
+        operator.must(*back)
     print(len(responses), "requests,", len(user.reminders), "tasks")
     assert [response for response in responses if response[1] != 200] == []
-    user.soon(lambda: {*user.reminders} <= {*sent(mover)})
-    assert sorted(sent(mover)) == sorted(user.reminders), "some were sent twice"
+    user.soon(lambda: {*user.reminders} <= {*sent(operator)})
+    assert sorted(sent(operator)) == sorted(user.reminders), "some were sent twice"
 
 
 def test_the_moved_application_responds_as_before_without_the_old_servers(
-    mover: Operator,
+    operator: Operator,
 ) -> None:
-    user, file = User(mover), mover.checkout / STACK_FILE
+    user, file = User(operator), operator.checkout / STACK_FILE
 
     def behaviour() -> list[tuple[int, set[str]]]:
         responses = [*(user.request(host) for host in HOSTS), user.request(ADMIN, **CREDENTIALS)]
@@ -184,53 +172,59 @@ def test_the_moved_application_responds_as_before_without_the_old_servers(
     session, outdated = user.request(APP, "POST", "/login").text, file.read_text()
     before, tasks = behaviour(), [user.request(APP, "POST", "/api/reminders?in=90s").text]
     assert [status for status, _ in before] == [200, 200, 401, 200, 200, 200, 200, 200]
-    mover.must(*MOVE)
-    assert users_are_at(mover) == {"new"}
-    assert mover.changes() == {}
-    mover.must(*OPS, "status")
+    operator.must(*MOVE)
+    assert users_are_at(operator) == {"new"}
+    assert operator.changes() == {}
+    operator.must(*OPS, "status")
 
     # A clone that has not pulled changes nothing.
     current = file.read_text()
     file.write_text(outdated)
     for typed in (UP, (*OPS, "deploy", "inherited", "--yes")):
-        result = mover.run(*typed)
+        result = operator.run(*typed)
         assert (result.code != 0, "git pull" in result.text) == (True, True), result.text
     file.write_text(current)
 
     # `status` also checks the old cluster.
-    in_the_old_cluster(mover, "scale", "deployment/worker", "--replicas=1")
+    in_the_old_cluster(operator, "scale", "deployment/worker", "--replicas=1")
     late = "redis-cli -a rehearsal@redis -n 2 HSET asynq:{late}:t:1 state pending"
-    in_the_old_cluster(mover, "exec", "deployment/redis", "--", *late.split())
-    status = mover.run(*OPS, "status")
+    in_the_old_cluster(operator, "exec", "deployment/redis", "--", *late.split())
+    status = operator.run(*OPS, "status")
     assert status.code == 1
     assert "worker: runs in the old cluster" in status.out
     assert "the old queue: has tasks" in status.out
-    mover.must(*MOVE)
-    mover.must(*OPS, "status")
+    operator.must(*MOVE)
+    operator.must(*OPS, "status")
 
-    assert mover.rehearsal("lose", "old").code == 0
+    assert operator.rehearsal("lose", "old").code == 0
     tasks.append(user.request(APP, "POST", "/api/reminders").text)
     assert behaviour() == before
-    user.soon(lambda: {*tasks} <= {*sent(mover)})
-    assert [sent(mover).count(task) for task in tasks] == [1, 1]
-    assert "the old cluster: unreachable" in mover.must(*OPS, "status")
-    mover.must("pulumi", "config", "rm", "honeydue:move")
-    assert "there is no old cluster" in mover.run(*MOVE).err
-    mover.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
+    user.soon(lambda: {*tasks} <= {*sent(operator)})
+    assert [sent(operator).count(task) for task in tasks] == [1, 1]
+    assert "the old cluster: unreachable" in operator.must(*OPS, "status")
+    operator.must("pulumi", "config", "rm", "honeydue:move")
+    assert "there is no old cluster" in operator.run(*MOVE).err
+    operator.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
     assert re.search(
-        r"from flexible to strict, which also affects .*servers\.", mover.must("pulumi", "preview")
+        r"from flexible to strict, which also affects .*servers\.",
+        operator.must("pulumi", "preview"),
     )
     file.write_text(current)
 
 
-def test_moving_back_works_when_the_new_cluster_is_lost(mover: Operator) -> None:
-    assert "--old-is-lost" in mover.run(*MOVE).err
-    assert "Traffic and workers are now on the new cluster" in mover.run(*MOVE, "--old-is-lost").out
-    assert mover.rehearsal("old").code == 0
-    mover.must(*MOVE)
-    mover.rehearsal("lose", "servers")
-    result = mover.run(*MOVE, "--back")
+def test_moving_back_works_when_the_new_cluster_is_lost(operator: Operator) -> None:
+    if operator.settings()["honeydue:move"]["users"] == "old":  # The previous test has not run.
+        operator.must(*MOVE)
+        assert operator.rehearsal("lose", "old").code == 0
+    assert "--old-is-lost" in operator.run(*MOVE).err
+    assert (
+        "Traffic and workers are now on the new cluster" in operator.run(*MOVE, "--old-is-lost").out
+    )
+    assert operator.rehearsal("old").code == 0
+    operator.must(*MOVE)
+    operator.rehearsal("lose", "servers")
+    result = operator.run(*MOVE, "--back")
     assert "queued tasks were not copied" in result.err, result.text
-    user = User(mover)
+    user = User(operator)
     task = user.request(API, "POST", "/api/reminders").text
-    user.soon(lambda: task in sent(mover))
+    user.soon(lambda: task in sent(operator))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -11,34 +10,21 @@ from rehearsal import serve
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from tests.e2e.alerts import alerts_since
+from tests.e2e.setups import (
+    three_nodes,
+)
 from tests.support.operator import NODES, OPS, Operator
 from tests.support.user import User
-
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 OLD = "v1.34.10+k3s1"
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production, which starts on an old K3s version."""
+def old_k3s(operator: Operator) -> None:
+    operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
+    three_nodes(operator)
 
 
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("nodes"))
-    try:
-        operator.rehearsal_environment()
-        operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
-        operator.up()
-        yield operator
-    finally:
-        operator.rehearsal("reset")
-
-
-@pytest.fixture
-def user(operator: Operator) -> User:
-    return User(operator)
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=old_k3s)]
 
 
 def lines(operator: Operator, *names: str, agent: str = "") -> None:
@@ -120,6 +106,23 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     assert operator.servers() == servers
     assert operator.ready_nodes() == names_in_dns(operator) == NODES
     assert operator.changes() == {}
+
+
+def test_valid_and_rejected_traefik_changes_cause_no_downtime(
+    user: User, operator: Operator
+) -> None:
+    file = operator.checkout / "honeydue/kubernetes/traefik_values.py"
+    settings = file.read_text()
+    with user.requesting_continuously() as responses:
+        file.write_text(settings.replace("256Mi", "512Mi", 1))  # Raise only the memory request.
+        refused = operator.run("pulumi", "up", "--yes", "--skip-preview")
+        assert "must be less than or equal to memory limit" in refused.text
+        assert refused.code
+        file.write_text(settings.replace("256Mi", "300Mi"))
+        assert "ops nodes upgrade" in operator.up()
+        operator.must(*OPS, "nodes", "upgrade", "--yes")
+    assert [response for response in responses if response[1] != 200] == []
+    assert "up to date" in operator.must(*OPS, "nodes", "upgrade", "--yes")
 
 
 def versions(operator: Operator) -> list[str]:

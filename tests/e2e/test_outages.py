@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.outages import FAKES, PARTIES, unreachable
 from tests.support.actions import SET
-from tests.support.operator import NODES, OPS, Operator
+from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -85,6 +85,8 @@ def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
         result = operator.run(*OPS, "deploy", "--yes", **shell)
     operator.behave("api", "ok")
     assert result.code == 3, result.text
+    assert "| panic: this commit crashes" in result.text
+    assert len(result.text.splitlines()) <= 38, "it fits on a screen, with a warning per vendor"
     assert operator.changes() == {}
 
 
@@ -116,22 +118,3 @@ def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None
     with unreachable(operator, "the bucket", "Docker") as shell:
         operator.must(*OPS, *NEW_KEYS, **shell)
     assert operator.new_since(before) == set()
-
-
-def test_a_lost_server_allows_a_rollback_and_its_rebuild_needs_only_the_two_vendors(
-    operator: Operator,
-) -> None:
-    before = operator.servers()
-    operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
-    operator.up()
-    operator.rehearsal("lose", "server", NODES[2])
-    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
-    assert operator.run(*OPS, "rebuild", "--yes").code  # Sold out; now removed from the state.
-    with unreachable(operator, *PARTIES) as shell:
-        operator.must(*OPS, "rollback", "--yes", **shell)
-        assert variable(operator) == ""
-        assert operator.run(*OPS, "rebuild", "--yes", **shell).code == 1
-    with unreachable(operator, *PARTIES[2:]) as shell:
-        operator.must(*OPS, "rebuild", "--yes", **shell)
-    assert operator.new_since(before) == {NODES[2]}
-    assert operator.changes() == {}

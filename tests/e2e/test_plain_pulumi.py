@@ -1,7 +1,4 @@
-"""Deploys with plain `pulumi up` and the official Kubernetes provider.
-
-Each test continues from the previous one.
-"""
+"""Deploys with plain `pulumi up` and the official Kubernetes provider."""
 
 from __future__ import annotations
 
@@ -9,11 +6,16 @@ import json
 import re
 import shlex
 import signal
-from collections.abc import Iterator
 
 import pytest
 
+from rehearsal.home import Home
+from rehearsal.tools.pulumi import without_official_plugin
 from tests.e2e.outages import PARTIES, unreachable
+from tests.e2e.setups import (
+    expecting_a_failing_url,
+    one_node_with_a_migration,
+)
 from tests.support.actions import (
     DEPLOY,
     KUBECTL,
@@ -27,33 +29,41 @@ from tests.support.actions import (
     objects,
     output_of,
     set_commit,
-    small_production,
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.gate,
+    pytest.mark.production(setup=one_node_with_a_migration),
+]
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
+def audit(operator: Operator, block: str) -> str:
+    """Run a code block of docs/audit.md without the passphrase, for all dates."""
+    block = re.sub(r"--arg from .*T08:00", "--arg from 2 --arg to 3", block)
+    return operator.must("bash", "-c", f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}")
 
 
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    yield from small_production(tmp_path_factory.mktemp("plain"), api_replicas=2)
+def test_the_official_provider_is_used(operator: Operator) -> None:
+    assert "kubernetes" not in without_official_plugin(Home(operator.home))
 
 
-def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migrating(
-    operator: Operator,
-) -> None:
+def test_a_release_is_previewed_deployed_rolled_back_and_audited(operator: Operator) -> None:
+    pods = templates(operator)
+    release_with_a_backup_before_its_migration(operator)
+    roll_back_without_docker_vendors_or_the_settings_file(operator, pods)
+    audit_without_the_passphrase(operator)
+
+
+def release_with_a_backup_before_its_migration(operator: Operator) -> None:
+    earlier = migrations(operator)
     operator.behave("api", "ok")
     (command,) = re.findall(
         "To release the checked-out commit: (.*)", output_of(operator, *PREVIEW)
     )
     operator.must(*shlex.split(command))
-    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed="a-planted-canary")
     preview = output_of(operator, *PREVIEW)
     for line in (
@@ -64,21 +74,16 @@ def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migratin
     ):
         assert re.search(line, preview)
     text = output_of(operator, *UP)
-    assert re.search(r"(?s)api: new pods: \d of 2 ready.*Production runs revision 2", text)
+    assert re.search(r"(?s)api: new pods: \d of 1 ready.*Production runs revision 2", text)
     assert "planted" not in preview + text
-    jobs = objects(operator, "jobs")
+    jobs, new = objects(operator, "jobs"), migrations(operator) - earlier
     backup = jobs.pop("database-backup-now")
-    (migration,) = (job for name, job in jobs.items() if "pre-deploy" in name)
+    (migration,) = (job for job in jobs.values() if job["metadata"]["uid"] in new)
     assert backup["status"]["completionTime"] <= migration["metadata"]["creationTimestamp"]
     assert operator.changes() == {}
 
 
-def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file(
-    operator: Operator,
-) -> None:
-    pods = templates(operator)
-    set_commit(operator, "api", "ok", "1")
-    output_of(operator, *UP)
+def roll_back_without_docker_vendors_or_the_settings_file(operator: Operator, pods: object) -> None:
     jobs = migrations(operator)
     file = operator.checkout / STACK_FILE
     text = file.read_text()
@@ -93,15 +98,35 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
     assert operator.changes() == {}
 
 
+def audit_without_the_passphrase(operator: Operator) -> None:
+    outputs = [audit(operator, block) for block in audit_commands()]
+    _, _, releases, running, ports, people, certificates, plaintext = outputs
+    image = templates(operator)["api"]["spec"]["containers"][0]["image"]
+    assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
+    deploy = r"2\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tbackup \w{8}\tmigration"
+    assert re.search(deploy, releases)
+    assert re.search(r"rollback\t.*to revision 1", releases)
+    assert re.search(r"tcp\t22\t.*\t198.51.100.0/24", ports)
+    assert people.startswith("operator\tsince 20")
+    assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
+    assert plaintext == ""
+    assert "planted" not in (operator.checkout / "state.json").read_text()
+    operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
+    assert "History::history" in audit(operator, audit_commands()[-1])
+
+
 def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator) -> None:
-    pods = templates(operator)
+    pods, good = templates(operator), operator.settings()["honeydue:release"]
+    operator.must("git", "-C", f"{operator.home}/app", "reset", "--hard", good)
     set_commit(operator, "worker", "crashes")
-    for _ in range(2):
-        assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
-    for _ in range(2):
-        assert "the same release as before" in output_of(operator, *DEPLOY, code=3)
+    assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
+    for _ in range(2):  # The first finds the Deployment unchanged. The second reuses a ReplicaSet.
+        text = output_of(operator, *DEPLOY, "--no-backup", code=3)
+        assert f"({good}), the same release as before" in text
         assert templates(operator) == pods
         assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
+    releases = audit(operator, "".join(audit_commands()[:3]))
+    assert re.search(r"failed\t.*worker: its new pod cannot start", releases)
     set_commit(operator, "worker", "ok")
 
 
@@ -122,28 +147,26 @@ def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator
     pods = templates(operator)
     set_commit(operator, "api", "never-ready")
     with operator.terminal(*UP) as terminal:
-        terminal.wait_for("api: new pods: 0 of 2 ready; Readiness probe failed")
+        terminal.wait_for("api: new pods: 0 of 1 ready; Readiness probe failed")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.process.wait(300)
     output_of(operator, *ROLLBACK)
     assert templates(operator) == pods
 
 
-def test_a_release_whose_urls_fail_or_loop_fails(operator: Operator) -> None:
-    set_commit(operator, "api", "answers-500")
-    change(operator, {"api": {"middlewares": [{"replacePath": {"path": "/api/tasks"}}]}})
-    assert re.search("the smoke test failed: https://.*: 500", fails(operator))
+def test_a_release_whose_url_loops_fails(operator: Operator) -> None:
     loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
     change(operator, {"api": {"middlewares": [loop]}})
-    assert "it redirects in a loop" in fails(operator)
-    status = output_of(operator, *OPS, "status", code=1)
+    with expecting_a_failing_url(operator):
+        assert "it redirects in a loop" in fails(operator)
+        status = output_of(operator, *OPS, "status", code=1)
     assert "it redirects in a loop" in status
     assert re.findall("fix +(.*)", status)[0] == "ops rollback"
     output_of(operator, *ROLLBACK)
 
 
 def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Operator) -> None:
-    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=1")
+    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=2")
     operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
     change(operator, {"admin": {"memory": "400Mi"}})  # an update of the missing object
     preview = output_of(operator, *PREVIEW)
@@ -154,7 +177,7 @@ def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Oper
     ):
         assert line in preview
     output_of(operator, *UP)
-    assert objects(operator, "deployments")["api"]["status"]["availableReplicas"] == 2
+    assert objects(operator, "deployments")["api"]["status"]["availableReplicas"] == 1
     assert "400Mi" in str(templates(operator)["admin"])
     assert "default-deny" in objects(operator, "networkpolicies")
     assert "warning" not in output_of(operator, *PREVIEW, "--expect-no-changes")
@@ -173,7 +196,8 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     assert "Traceback" not in output_of(operator, *UP, "--continue-on-error", code=1)
     operator.must("kubectl", "cordon", "honeydue-1")
     operator.must(*KUBECTL, "delete", "pod", "-l", "app.kubernetes.io/name=admin")
-    text = output_of(operator, *UP)
+    with expecting_a_failing_url(operator):
+        text = output_of(operator, *UP)
     operator.must("kubectl", "uncordon", "honeydue-1")
     assert "setting    operator.sshCidrs" in text
     assert "fails, as it did before" in text
@@ -186,32 +210,3 @@ def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) 
     for option, statuses in (("--target=**:Firewall::**", []), ("--exclude=**-worker", ["failed"])):
         assert "nothing was verified" in output_of(operator, *UP, option)
         assert [revision["status"] for revision in operator.revisions()[count:]] == statuses
-
-
-def test_the_documented_audit_commands_work_without_the_passphrase(
-    operator: Operator,
-) -> None:
-    def run_block(block: str) -> str:
-        script = f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}"
-        return operator.must("bash", "-c", script)
-
-    blocks = [
-        re.sub(r"--arg from .*T08:00", "--arg from 2 --arg to 3", b) for b in audit_commands()
-    ]
-    _, _, releases, running, ports, people, certificates, plaintext = map(run_block, blocks)
-    print(running, releases, ports, people, certificates, sep="\n")
-    image = templates(operator)["api"]["spec"]["containers"][0]["image"]
-    assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
-    changed = "release,secrets.TRIAL,services.api.preDeploy"
-    assert re.search(
-        rf"2\t20\S+\t\S+@\S+\tdeploy\t.*{changed}\tbackup \w{{8}}\tmigration", releases
-    )
-    assert re.search(r"rollback\t.*to revision 2", releases)
-    assert re.search(r"failed\t.*worker: its new pod cannot start", releases)
-    assert re.search(r"tcp\t22\t.*\t198.51.100.7/32", ports)
-    assert people.startswith("operator\tsince 20")
-    assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
-    assert plaintext == ""
-    assert "planted" not in (operator.checkout / "state.json").read_text()
-    operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
-    assert "History::history" in run_block(blocks[-1])

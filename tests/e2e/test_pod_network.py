@@ -1,7 +1,4 @@
-"""Deploys under traffic, with real containers on two nodes that enforce network policies.
-
-Each test continues from the previous one.
-"""
+"""Deploys under traffic, with real containers on two nodes that enforce network policies."""
 
 from __future__ import annotations
 
@@ -21,6 +18,9 @@ from rehearsal.home import Home
 from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import why_not
 from tests.e2e.alerts import alerts_since, wait_for_ping
+from tests.e2e.setups import (
+    rehearse,
+)
 from tests.support.actions import (
     KUBECTL,
     ROLLBACK,
@@ -35,31 +35,24 @@ from tests.support.actions import (
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.images, pytest.mark.gate]
-
 API: Final = "api.honeydue.test"
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+def two_nodes_with_containers(operator: Operator) -> None:
     if reason := why_not() or missing_for_policies():
         pytest.skip(reason)
-    operator = Operator.in_folder(tmp_path_factory.mktemp("network"))
     nodes = [{"name": "honeydue-1"}, {"name": "honeydue-2", "role": "agent"}]
     operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
     change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
-    try:
-        result = operator.rehearsal("--images")
-        assert result.code == 0, result.text
-        yield operator
-    finally:
-        operator.rehearsal("reset")
+    rehearse(operator, "--images")
+
+
+pytestmark = [
+    pytest.mark.images,
+    pytest.mark.gate,
+    pytest.mark.production(setup=two_nodes_with_containers),
+]
 
 
 @contextmanager
@@ -155,7 +148,7 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
 
 def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator) -> None:
     with User(operator).requesting_continuously("/api/database") as responses:
-        change(operator, {"api": {"port": 9000}})
+        change(operator, {"api": {"port": 9000, "preDeploy": ["migrate", "up"]}})
         operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # a closed port
         assert "7432: connect: connection refused" in output_of(operator, *UP, code=1)
         output_of(operator, *ROLLBACK)
@@ -176,7 +169,10 @@ def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: 
 
 def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: Operator) -> None:
     wrong_port = {"environment": {"PORT": "3001"}}
-    change(operator, {"panel": wrong_port, "jobs": {"healthcheck": ["CMD", "/missing"]}})
+    wrong_command = {"healthcheck": ["CMD", "/missing"]}
+    # Another test renames the services.
+    names = {one["build"]["target"]: name for name, one in operator.settings()[SERVICES].items()}
+    change(operator, {names["admin"]: wrong_port, names["worker"]: wrong_command})
     with operator.terminal(*UP) as terminal:
         text = terminal.wait_for("connection refused")
         if "Startup probe errored" not in text:
@@ -210,6 +206,7 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
 
 
 def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: Operator) -> None:
+    operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")
     assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
     assert "started empty" not in operator.run(*OPS, "status").out

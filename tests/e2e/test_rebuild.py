@@ -1,13 +1,17 @@
-"""Rebuilds production from only the repository and its passphrase."""
+"""Rebuilds production after the loss of its state, of all servers, and of one server."""
 
 from __future__ import annotations
 
 import pytest
 
+from tests.e2e.alerts import shorten_the_interval, wait_for_ping
+from tests.e2e.outages import PARTIES, unreachable
+from tests.e2e.setups import (
+    three_nodes,
+)
+from tests.support.actions import SET, change, templates
 from tests.support.operator import NODES, OPS, Operator
 from tests.support.user import User
-
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 REBUILD = (*OPS, "rebuild", "--yes", "--stack", "rehearsal")
 STEPS = (
@@ -19,6 +23,18 @@ STEPS = (
     "starting the services",
     "checking the public URLs",
 )
+
+
+def frequent_heartbeat(operator: Operator) -> None:
+    shorten_the_interval(operator)
+    three_nodes(operator)
+
+
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.long,
+    pytest.mark.production(setup=frequent_heartbeat),
+]
 
 
 def test_a_lost_state_is_rebuilt_despite_a_kill_at_every_step(operator: Operator) -> None:
@@ -56,3 +72,34 @@ def test_a_killed_rebuild_resumes_in_an_empty_cluster(operator: Operator, user: 
     operator.must(*REBUILD)
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
+
+
+def test_production_is_rebuilt_and_migrated_after_losing_everything(operator: Operator) -> None:
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    operator.rehearsal("lose", "everything")
+    operator.must("pulumi", "stack", "init", "rehearsal")
+    assert "preDeploy" in operator.must(*REBUILD)
+    assert operator.changes() == {}
+
+
+def test_a_lost_server_raises_an_alert_allows_a_rollback_and_is_rebuilt_with_only_the_two_vendors(
+    operator: Operator,
+) -> None:
+    before = operator.servers()
+    operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
+    operator.up()
+    query = ("get", "pods", "--output=jsonpath={.items[0].spec.nodeName}")
+    node = operator.must("kubectl", "-n", "honeydue-heartbeat", *query)
+    operator.rehearsal("lose", "server", node)
+    wait_for_ping(operator, f"{node}: down", "fix: PULUMI_STACK=rehearsal ops rebuild")
+    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
+    assert operator.run(*OPS, "rebuild", "--yes").code  # Sold out; now removed from the state.
+    with unreachable(operator, *PARTIES) as shell:
+        operator.must(*OPS, "rollback", "--yes", **shell)
+        assert "TRIAL" not in str(templates(operator)["admin"])
+        assert operator.run(*OPS, "rebuild", "--yes", **shell).code == 1
+    with unreachable(operator, *PARTIES[2:]) as shell:
+        operator.must(*OPS, "rebuild", "--yes", **shell)
+    assert operator.new_since(before) == {node}
+    assert operator.changes() == {}
+    wait_for_ping(operator, "No problems")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Final
 
 import pytest
@@ -17,29 +16,23 @@ from tests.support.actions import KUBECTL
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
-
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
 OLD: Final = "v1.36.5+k3s1"
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("redis"))
+def running_application(operator: Operator) -> None:
     cache.make(*BINARIES.values())
-    try:
-        operator.rehearsal_environment()
-        serve.control(serve.place(Home(operator.home)).hcloud, "POST", "/application")
-        operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
-        operator.up()
-        yield operator
-    finally:
-        operator.rehearsal("reset")
+    operator.rehearsal_environment()
+    serve.control(serve.place(Home(operator.home)).hcloud, "POST", "/application")
+    operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
+    operator.up()
+
+
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.long,
+    pytest.mark.production(setup=running_application),
+]
 
 
 def redis_pods(operator: Operator) -> list[str]:
@@ -81,6 +74,7 @@ def test_changing_redis_settings_keeps_its_keys(operator: Operator) -> None:
 
 
 def test_status_reports_a_file_damaged_by_a_power_failure(operator: Operator) -> None:
+    operator.must(*REDIS, "SET", "session", "somebody")
     damage = 'head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN'
     operator.run(*REDIS[:-1], "sh", "-c", damage)
     User(operator).soon(lambda: "Redis: damaged file" in operator.run(*OPS, "status").out)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Any, Final
 
 import pytest
 
+from tests.e2e.setups import (
+    one_node,
+)
 from tests.support.actions import (
     DEPLOY,
     ROLLBACK,
@@ -19,8 +21,6 @@ from tests.support.actions import (
 )
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
-
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 AGENT: Final = {
     "image": f"victoriametrics/vmagent:v1.130.0@sha256:{'1f' * 32}",
@@ -43,28 +43,23 @@ CHANGES: Final[dict[str, dict[str, Any]]] = {
 }
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production. Each continues from the previous one."""
+def with_all_changes(operator: Operator) -> None:
+    for services in CHANGES.values():
+        change(operator, services)
+    build = {"path": "../web", "commit": commit_web(operator, "first")}
+    change(operator, {"web": {"build": build}})
+    one_node(operator, api_replicas=4)
 
 
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("services"))
-    try:
-        result = operator.rehearsal()
-        assert result.code == 0, result.text
-        operator.must("git", "init", "--quiet", "../web")
-        commit_web(operator, "first")
-        yield operator
-    finally:
-        operator.rehearsal("reset")
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=with_all_changes)]
 
 
+@pytest.mark.production(setup=one_node)
 @pytest.mark.parametrize("names", ["web", "agent migration files wishes"])
 def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     operator: Operator, names: str
 ) -> None:
+    commit_web(operator, names)
     services, pods = operator.settings()[SERVICES], templates(operator)
     records = operator.fake_state("cloudflare")["records"].keys()
     only = ("--service", "web") if names == "web" else ()
@@ -80,14 +75,7 @@ def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     assert operator.changes() == {}
 
 
-def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator) -> None:
-    change(operator, CHANGES["web"])
-    output_of(operator, *DEPLOY, "--allow-danger")  # Its commit was rolled back above.
-    for name in CHANGES.keys() - {"web"}:
-        change(operator, CHANGES[name])
-    operator.rehearsal("lose", "everything")
-    operator.run("pulumi", "stack", "init", "rehearsal")
-    assert "preDeploy" in output_of(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
+def test_production_with_all_changes_is_created_from_nothing(operator: Operator) -> None:
     status = output_of(operator, *OPS, "status")
     for line in (
         "api +4 of 4",

@@ -14,10 +14,13 @@ import yaml
 from rehearsal import serve
 from rehearsal.environment import PASSPHRASE
 from rehearsal.home import REPOSITORY, Home
+from tests.e2e.setups import (
+    three_nodes,
+)
 from tests.support.operator import NODES, OPS, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=three_nodes)]
 
 LINES: Final = [
     line.strip()

@@ -13,23 +13,21 @@ from tests.e2e.outages import unreachable
 from tests.support.actions import DEPLOY, ROLLBACK, change, migrations, output_of, templates
 from tests.support.operator import OPS, Operator
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
-
 PREVIOUS_VERSION: Final = "8cca3389"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """This test has its own production."""
-
-
-def check_out_the_previous_version(checkout: Path) -> None:
-    subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
+def previous_version(operator: Operator) -> None:
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
     archive = subprocess.check_output(
         ["git", "archive", PREVIOUS_VERSION, *PROGRAM], cwd=REPOSITORY
     )
-    subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
+    subprocess.run(["tar", "-x"], cwd=operator.checkout, input=archive, check=True)
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    operator.up()
+
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=previous_version)]
 
 
 def pull(checkout: Path) -> None:
@@ -37,30 +35,22 @@ def pull(checkout: Path) -> None:
     subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=REPOSITORY, check=True)
 
 
-def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(tmp_path: Path) -> None:
-    operator = Operator.in_folder(tmp_path)
-
+def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(operator: Operator) -> None:
     def production() -> object:
         keys = operator.output("adminKubeconfig")
         vendors = operator.servers(), operator.fake_state("cloudflare")["records"]
         return keys, vendors, templates(operator), migrations(operator), operator.revisions()
 
-    check_out_the_previous_version(operator.checkout)
-    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
-    try:
-        operator.up()
-        first = templates(operator)
-        operator.behave("api", "ok")
-        output_of(operator, *DEPLOY, "--no-verify")
-        before = production()
+    first = templates(operator)
+    operator.behave("api", "ok")
+    output_of(operator, *DEPLOY, "--no-verify")
+    before = production()
 
-        pull(operator.checkout)
-        assert operator.changes() == {}
-        with unreachable(operator, "Docker") as shell:
-            operator.up(**shell)
-        assert production() == before
-        output_of(operator, *OPS, "status")
-        output_of(operator, *ROLLBACK)
-        assert templates(operator) == first
-    finally:
-        operator.rehearsal("reset")
+    pull(operator.checkout)
+    assert operator.changes() == {}
+    with unreachable(operator, "Docker") as shell:
+        operator.up(**shell)
+    assert production() == before
+    output_of(operator, *OPS, "status")
+    output_of(operator, *ROLLBACK)
+    assert templates(operator) == first

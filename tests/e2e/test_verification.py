@@ -1,17 +1,21 @@
 """The canary and the observation of a plain `pulumi up`, with requests through the real Traefik.
 
-Each test continues from the previous one. test_pod_network.py has a canary with real containers.
+test_pod_network.py has a canary with real containers.
 """
 
 from __future__ import annotations
 
 import re
 import signal
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.e2e.setups import (
+    expecting_a_failing_url,
+    shorten_waits,
+    shrink,
+)
 from tests.support.actions import (
     KUBECTL,
     ROLLBACK,
@@ -23,23 +27,21 @@ from tests.support.actions import (
     objects,
     output_of,
     set_commit,
-    small_production,
     templates,
 )
 from tests.support.operator import OPS, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+
+def three_api_pods(operator: Operator) -> None:
+    shrink(operator, api_replicas=3)
+    shorten_waits(operator)
+    operator.edit("honeydue:verifySeconds", lambda _: "5")
+    operator.edit("honeydue:database", lambda _: {"backups": False})
+    operator.up()
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    yield from small_production(tmp_path_factory.mktemp("verification"), api_replicas=3)
+pytestmark = [pytest.mark.cluster, pytest.mark.gate, pytest.mark.production(setup=three_api_pods)]
 
 
 def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(
@@ -74,7 +76,7 @@ def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, rec
 
 def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator: Operator) -> None:
     operator.must(*SET, "honeydue:verifySeconds", "60")
-    set_commit(operator, "worker", "exits", "25")
+    set_commit(operator, "worker", "exits", "15")
     text = fails(operator)
     assert "worker: a new pod exited with code 1 during the observation" in text
     assert "Verification was skipped" in output_of(operator, *ROLLBACK, "--no-verify")
@@ -88,12 +90,14 @@ def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator
 def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator) -> None:
     set_commit(operator, "api", "answers-500", "1")
     change(operator, {"api": {"smokeTest": ["/api/tasks/"]}})
-    assert re.search("the smoke test failed: https://.*/api/tasks/: 500", fails(operator))
+    with expecting_a_failing_url(operator):
+        assert re.search("the smoke test failed: https://.*/api/tasks/: 500", fails(operator))
     change(operator, {"api": {"smokeTest": []}})
-    assert "Verification was skipped" in operator.up(HONEYDUE_NO_VERIFY="1")
 
 
 def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator: Operator) -> None:
+    set_commit(operator, "api", "answers-500", "1")
+    assert "Verification was skipped" in operator.up(HONEYDUE_NO_VERIFY="1")
     set_commit(operator, "api", "answers-500", "2")
     with User(operator).requesting(["/api/tasks/"] * 4 + ["/"] * 36, per_second=10):
         text = output_of(operator, *UP)

@@ -64,7 +64,7 @@ class Gitea:
         return folder
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gitea]:
     folder, home = tmp_path_factory.mktemp("gitea"), Home(operator.home)
     rehearsal_environment = variables(home)
@@ -115,11 +115,9 @@ def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 def test_a_job_rejects_a_tampered_pulumi_download(gitea: Gitea, tmp_path: Path) -> None:
     """A tampered Pulumi would receive the passphrase and the state bucket's credentials."""
-    published = gitea.pulumi.read_bytes()
     gitea.pulumi.write_text("changed on its way")
     with pytest.raises(AssertionError, match=f"{gitea.pulumi.name}: FAILED"):
         gitea.runner.start("push", gitea.checkout(tmp_path / "push"), **gitea.secrets)
-    gitea.pulumi.write_bytes(published)
 
 
 def test_push_previews_and_the_manual_workflow_deploys(

@@ -1,4 +1,4 @@
-"""Follows docs/your-application.md. Each test continues from the previous one."""
+"""Follows docs/your-application.md."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import base64
 import re
 import shutil
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -15,47 +14,44 @@ import pytest
 from rehearsal import images, serve
 from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from rehearsal.registry.gitea import PULL_TOKEN
+from tests.e2e.setups import (
+    rehearsal_output,
+    rehearse,
+)
 from tests.support.actions import objects, output_of, templates
 from tests.support.operator import OPS, Operator
 from tests.support.sample import SSH_KEY
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
-
 PAGE: Final = (REPOSITORY / "docs/your-application.md").read_text()
 SETTINGS, REHEARSAL, _ = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)
 REAL: Final = "a-real-credential"
+ENCRYPTED: Final = (
+    f"{SETTINGS}  honeydue:hcloudToken: {{ secure: {REAL} }}\nencryptionsalt: {REAL}\n"
+)
 SHELL: Final = (
     *("HCLOUD_TOKEN", "CLOUDFLARE_API_TOKEN", "AWS_SECRET_ACCESS_KEY", "PGPASSWORD", "KUBECONFIG"),
     *("PULUMI_ACCESS_TOKEN", "PULUMI_CONFIG_PASSPHRASE", "PULUMI_BACKEND_URL", "BUILDX_BUILDER"),
 )
 
 
-@pytest.fixture(autouse=True)
-def _restore_after_failure() -> None:
-    """These tests have their own production."""
-
-
-@pytest.fixture(scope="module")
-def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("notes"))
+def own_stack(operator: Operator) -> None:
     images.make_checkout(EXAMPLE, operator.checkout.with_name("notes"))
-    yield operator
-    operator.rehearsal("reset")
+    (operator.checkout / "Pulumi.prod.yaml").write_text(ENCRYPTED)
+    rehearse(operator, "--stack", "prod", **dict.fromkeys(SHELL, REAL))
+
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=own_stack)]
 
 
 def test_a_rehearsal_neither_edits_the_stack_file_nor_inherits_credentials(
     operator: Operator,
 ) -> None:
     file = operator.checkout / "Pulumi.prod.yaml"
-    locked = f"{SETTINGS}  honeydue:hcloudToken: {{ secure: {REAL} }}\nencryptionsalt: {REAL}\n"
-    file.write_text(locked)
-    result = operator.rehearsal("--stack", "prod", **dict.fromkeys(SHELL, REAL))
-    print(result.text)
-    assert result.code == 0
-    assert re.search("(?s)Settings replaced.*SESSION_KEY.*Not tested.*Your code", result.out)
+    output = rehearsal_output(operator)
+    assert re.search("(?s)Settings replaced.*SESSION_KEY.*Not tested.*Your code", output)
     assert User(operator).statuses(host="notes.acme.dev") == {200}
-    assert file.read_text() == locked
+    assert file.read_text() == ENCRYPTED
     assert REAL not in file.with_name("Pulumi.rehearsal-prod.yaml").read_text()
     assert REAL not in Path(f"/proc/{serve.serving(Home(operator.home))}/environ").read_text()
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
 from tests.support.operator import OPS, Operator
@@ -21,11 +19,14 @@ SERVICES: Final = "honeydue:services"
 DEPLOY, ROLLBACK = (*OPS, "deploy", "--yes"), (*OPS, "rollback", "--yes")
 
 
-def commit_web(operator: Operator, text: str) -> None:
+def commit_web(operator: Operator, text: str) -> str:
+    """Commit to a second repository, creating it if needed. Return the commit hash."""
+    operator.must("git", "init", "--quiet", "../web")
     (operator.checkout / "../web/Dockerfile").write_text(f"FROM scratch\n# {text}\n")
     git = ("git", "-C", "../web", "-c", "user.name=test", "-c", "user.email=test@honeydue.test")
     operator.must(*git, "add", "Dockerfile")
     operator.must(*git, "commit", "--quiet", "--no-gpg-sign", "--message", text)
+    return operator.must(*git, "rev-parse", "--short=7", "HEAD").strip()
 
 
 def change(operator: Operator, services: dict[str, Any]) -> None:
@@ -54,20 +55,6 @@ def output_of(operator: Operator, *command: str, code: int = 0) -> str:
     print(f"$ {' '.join(command)}\n{result.text}", flush=True)
     assert result.code == code
     return result.text
-
-
-def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
-    """Yield a rehearsal with one node."""
-    operator = Operator.in_folder(folder)
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
-    change(operator, {"api": {"replicas": api_replicas}, "admin": {"replicas": 1}})
-    try:
-        result = operator.rehearsal()
-        assert result.code == 0, result.text
-        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Fake", result.out)
-        yield operator
-    finally:
-        operator.rehearsal("reset")
 
 
 def set_commit(operator: Operator, *behaviour: str) -> None:
@@ -117,3 +104,12 @@ def expect_a_rejected_canary(operator: Operator, path: str) -> str:
     assert templates(operator) == pods
     assert {user.request("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
     return text
+
+
+PSQL: Final = (*OPS, "database", "psql")
+
+
+def runs(operator: Operator) -> list[str]:
+    return [
+        name for kind in ("pods", "secrets") for name in objects(operator, kind) if "-run-" in name
+    ]

@@ -86,7 +86,7 @@ class User:
         responses: list[tuple[str, int]] = []
 
         def send_requests() -> None:
-            delay = 60 * (len(self.reminders) % 2)
+            delay = 15 * (len(self.reminders) % 2)
             api = self.request("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
             self.reminders.append(api.text)
             more = [self.request("api.honeydue.test", "GET", path) for path in paths]
