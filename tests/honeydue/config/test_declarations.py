@@ -77,3 +77,8 @@ def test_an_unreachable_service_address_gets_a_warning(
         sample.settings(with_service("admin", environment={"API": url}, calls=calls))
     )
     assert all(end in cause for end, (_, cause, _) in zip(words, warnings, strict=True))
+
+
+def test_a_misspelt_variable_gets_a_warning() -> None:
+    ((_, cause, _),) = checks.warnings(sample.settings(env("EMAIL_PROT", "587")))
+    assert "typo for EMAIL_PORT" in cause

@@ -65,6 +65,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("secrets.B2_KEY_ID", "quotes", 123456789012),
     ("secrets.REDIS_PASSWORD", "set automatically", "abcdefgh"),
     ("DB_HOST", "public", "10.10.1.20"),
+    ("EMAIL_PORT", "must be an integer", "5877o"),
     ("DB_PORT", "65535", "70000"),
     # Values that conflict with another setting
     ("cluster.nodes", "majority", [], nodes(1, 2)),

@@ -112,6 +112,8 @@ def test_restore_reports_the_space_it_needs_before_writing(
     with pytest.raises(OpsError, match="--yes"):
         database.restore(bucket.stack, "latest", "again", server="pg2.vendor.net:5432")
     assert "about 12 GB to pg2.vendor.net" in capsys.readouterr().out
+    with pytest.raises(OpsError, match="there is no backup yesterday"):
+        database.restore(bucket.stack, "yesterday", "again")
 
 
 @pytest.mark.parametrize("then", [None, Job(metadata=ObjectMeta(uid="of a colleague"))])

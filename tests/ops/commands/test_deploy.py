@@ -281,3 +281,9 @@ def test_a_manual_change_during_the_prompt_is_not_reverted(
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", confirm_late)
     assert "since the plan was shown" in refusal(stack, deploy, "bbbbbbb")
+
+
+def test_a_deploy_without_a_terminal_needs_yes(stack: FakeStack) -> None:
+    with pytest.raises(OpsError, match="without a terminal"):
+        deploy(stack, "bbbbbbb")
+    assert stack.running() == "aaaaaaa"

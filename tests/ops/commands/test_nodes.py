@@ -267,3 +267,9 @@ def test_only_one_of_two_operators_begins_a_maintenance(lab: Lab) -> None:
     create_plan(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
     with pytest.raises(OpsError):
         create_plan(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
+
+
+def test_a_misspelt_node_is_reported_with_the_valid_names(lab: Lab) -> None:
+    with pytest.raises(OpsError, match="choose one of honeydue-1"):
+        replace(lab.stack, "honeydue2", yes=True)
+    assert lab.events == []

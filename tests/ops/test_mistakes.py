@@ -1,0 +1,80 @@
+"""Common operator mistakes. Each must print a specific message and change nothing."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from unittest import mock
+
+import pytest
+
+from honeydue.clients.state import PASSPHRASE_FILE
+from ops import cli
+from ops.pulumi import passphrase
+from rehearsal.home import REPOSITORY
+from tests.support.minimal_stack import Production
+
+Output = pytest.CaptureFixture[str]
+
+
+def error_of(command: str, production: Production, capsys: Output) -> str:
+    files = (production.state, production.stack.settings.file)
+    before = [file.read_text() for file in files]
+    assert cli.main(command.split()) == 1
+    assert [file.read_text() for file in files] == before
+    return capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("variables", "command", "expected"),
+    [
+        ({}, "status --stack testing", "rerun with --stack test"),
+        ({}, "repair --stack tst", "there is no stack tst"),
+        ({}, "deploy", "is not a git checkout"),
+        ({"PATH": "/nowhere"}, "status", "`pulumi` is not on the PATH"),
+        ({passphrase.VALUE: "old"}, "rollback", "unset PULUMI_CONFIG_PASSPHRASE"),
+        ({"PULUMI_BACKEND_URL": ""}, "releases", "pulumi login"),
+        ({"PULUMI_BACKEND_URL": "file:///nowhere"}, "deploy", "backend is unreachable"),
+        ({"PULUMI_BACKEND_URL": "file://bin"}, "rebuild --yes", "logged in to has no stack test"),
+    ],
+)
+def test_a_mistake_in_the_command_or_the_shell_is_explained(
+    production: Production, capsys: Output, variables: dict[str, str], command: str, expected: str
+) -> None:
+    with mock.patch.dict(os.environ, variables):
+        assert expected in error_of(command, production, capsys)
+
+
+def test_a_missing_passphrase_is_reported_until_it_is_in_the_default_file(
+    production: Production, capsys: Output
+) -> None:
+    with mock.patch.dict(os.environ, HOME=str(production.folder)):
+        value = os.environ.pop(passphrase.VALUE)
+        os.environ.pop(passphrase.FILE, None)
+        assert "passphrase of the stack test is missing" in error_of("status", production, capsys)
+        file = production.folder / PASSPHRASE_FILE.removeprefix("~/")
+        file.parent.mkdir(parents=True)
+        file.write_text(f"{value}\n")
+        assert cli.main(["releases"]) == 0
+
+
+def test_a_merge_conflict_in_the_stack_file_is_reported(
+    production: Production, capsys: Output
+) -> None:
+    with production.stack.settings.file.open("a") as file:
+        file.write("<<<<<<< HEAD\n")
+    assert "is not valid YAML" in error_of("status", production, capsys)
+
+
+def test_an_unknown_commit_is_reported(production: Production, capsys: Output) -> None:
+    subprocess.run(["git", "init", "--quiet", "app"], cwd=production.folder, check=True)
+    production.stack.settings.set("honeydue:app.path", "app")
+    assert "has no commit 1234567" in error_of("deploy 1234567", production, capsys)
+
+
+def test_a_python_without_the_packages_suggests_the_virtualenv() -> None:
+    command = [sys.executable, "-S", "-m", "ops", "status"]
+    result = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
+    assert "source .venv/bin/activate" in result.stderr
+    assert "Traceback" not in result.stderr
