@@ -61,19 +61,19 @@ rehearse: $(STAMP) ## deploy a local copy of production (STACK=prod: your settin
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images) $(ON)
 
-test: $(STAMP) ## run the unit and end-to-end tests (IMAGES=1: image tests too; ALL=1: every test)
-	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
-	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
+test: $(STAMP) ## run the fast tests and one end-to-end release (IMAGES=1: image tests too; ALL=1: every test)
+	@$(BIN)/python -m rehearsal.tools.system rehearsal $(if $(IMAGES),tests images)
+	@$(BIN)/python -m rehearsal.tools $(if $(IMAGES),all)
 	@$(PYTEST) $(if $(ALL),,-m "not (images or long or gate)$(IMAGES:%= or images)")
 
 test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, images and pod networking
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
-	@$(BIN)/python -m rehearsal.tools images
+	@$(BIN)/python -m rehearsal.tools all
 	@$(PYTEST) -m gate
 
 bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (45 minutes)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
-	@$(BIN)/python -m rehearsal.tools images
+	@$(BIN)/python -m rehearsal.tools all
 	@$(BIN)/python -m scripts.bench
 
 drill: rehearse ## rehearse recovery from a total loss and write docs/drill.md (ten minutes)

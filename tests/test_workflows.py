@@ -12,6 +12,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 import yaml
 
 from rehearsal.home import REPOSITORY
@@ -20,6 +21,7 @@ from rehearsal.tools.binaries import WORKFLOWS
 from tests.support.workflow_runner import Runner
 
 
+@pytest.mark.gate
 def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
     cache.make(WORKFLOWS)
     (tmp_path / ".git").mkdir()
@@ -35,6 +37,7 @@ def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
+@pytest.mark.gate
 def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: Path) -> None:
     """`.ci/run` would start this test again, so a script takes its place."""
     clone = ["git", "clone", "--quiet", "--depth=1", f"file://{REPOSITORY}", "checkout"]

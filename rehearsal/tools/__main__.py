@@ -1,4 +1,7 @@
-"""`python -m rehearsal.tools [images]`: install the tools, so that no test waits for them."""
+"""`python -m rehearsal.tools [all]`: install the tools, so that no test waits for them.
+
+Without `all`, these are the tools that `make rehearse` installs.
+"""
 
 import sys
 
@@ -9,9 +12,10 @@ from rehearsal.tools import binaries, pulumi
 
 try:
     with waiting("Downloading or building the test tools (first run only)"):
-        more = binaries.IMAGES if "images" in sys.argv else ()
+        wants_all = "all" in sys.argv
+        more = (*binaries.IMAGES, binaries.WORKFLOWS) if wants_all else ()
         home = Home.current()
-        pulumi.install(home, *binaries.PRODUCTION, binaries.WORKFLOWS, *more)
-        pulumi.install_plugins(home, variables(home), build=True)
+        pulumi.install(home, *binaries.PRODUCTION, *more)
+        pulumi.install_plugins(home, variables(home), build=wants_all)
 except RehearsalError as error:
     sys.exit(f"error: {error}")

@@ -23,6 +23,7 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path / "root")
 
 
+@pytest.mark.gate
 @pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
 def test_the_script_passes_shellcheck() -> None:
     subprocess.run(["shellcheck", str(SCRIPT)], check=True)
