@@ -66,8 +66,9 @@ FILES = {
     "ops/__main__.py": OPS,
     "bin/kubectl": '#!/bin/sh\necho "$PWD: $* $(cat)"\n',
     "rehearsal/requirements.lock": "",
+    "rehearsal/tools/system.py": "",  # The real one would install packages on this machine.
 }
-PARTS = ("__main__", "container", "home", "tools/system")
+PARTS = ("__main__", "container", "home")
 COPIED = ("Makefile", *(f"rehearsal/{name}.py" for name in PARTS))
 
 
