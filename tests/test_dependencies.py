@@ -9,7 +9,7 @@ import ast
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -24,11 +24,15 @@ PROGRAM |= {"semver", "google"}  # dependencies of the Pulumi SDK
 OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
 
 
-def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:
-    path = REPOSITORY / part
-    for file in sorted(path.rglob("*.py")) if path.is_dir() else [path]:
-        for node in ast.walk(ast.parse(file.read_text())):
-            yield str(file.relative_to(REPOSITORY)), node
+@cache
+def nodes(package: str) -> list[tuple[str, ast.AST]]:
+    """Return the imports and the calls in a package, each with the path of its file."""
+    return [
+        (str(file.relative_to(REPOSITORY)), node)
+        for file in sorted((REPOSITORY / package).rglob("*.py"))
+        for node in ast.walk(ast.parse(file.read_text()))
+        if isinstance(node, ast.Import | ast.ImportFrom | ast.Call)
+    ]
 
 
 def imports(part: str) -> set[tuple[str, str]]:

@@ -190,11 +190,11 @@ def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
     rerun(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
 
 
-@pytest.mark.parametrize(("error", "is_shown"), [("KeyboardInterrupt", False), ("KeyError", True)])
-def test_an_interrupted_program_prints_no_traceback(error: str, is_shown: bool) -> None:
-    script = f"""
+def test_an_interrupted_program_prints_no_traceback() -> None:
+    """test_abandoned_program.py tests the other ways in which a program can end."""
+    script = """
 import runpy, unittest.mock
-with unittest.mock.patch("honeydue.release.begin.read_plan", side_effect={error}):
+with unittest.mock.patch("honeydue.release.begin.read_plan", side_effect=KeyboardInterrupt):
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]
@@ -202,7 +202,7 @@ with unittest.mock.patch("honeydue.release.begin.read_plan", side_effect={error}
         command, cwd=MAIN.parent, env={}, capture_output=True, text=True, check=False
     )
     assert result.returncode != 0
-    assert ("Traceback" in result.stderr) == is_shown
+    assert "Traceback" not in result.stderr
 
 
 def test_a_failed_run_leaves_no_task_for_a_later_test(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -19,10 +20,15 @@ def deployed(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[
     """Return the state of a stack that runs release aaaaaaa, and the port of its URL."""
     folder = tmp_path_factory.mktemp("deployed")
     variables = os.environ | environment(folder, programs)
-    with Production(folder).serving() as port:
+    production = Production(folder)
+    with production.serving() as port:
         for words in (["stack", "init", "test"], ["up", "--yes", "--skip-preview"]):
             command = ["pulumi", *words]
             subprocess.run(command, cwd=folder, env=variables, check=True, capture_output=True)
+    # This state has no secrets. With a secrets provider, every read would spend a second on a key.
+    state = json.loads(production.state.read_text())
+    del state["checkpoint"]["latest"]["secrets_providers"]
+    production.state.write_text(json.dumps(state))
     return folder / "state", port
 
 

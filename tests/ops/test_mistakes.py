@@ -33,7 +33,6 @@ def error_of(command: str, production: Production, capsys: Output) -> str:
         ({}, "repair --stack tst", "there is no stack tst"),
         ({}, "deploy", "is not a git checkout"),
         ({"PATH": "/nowhere"}, "status", "`pulumi` is not on the PATH"),
-        ({passphrase.VALUE: "old"}, "rollback", "unset PULUMI_CONFIG_PASSPHRASE"),
         ({"PULUMI_BACKEND_URL": ""}, "releases", "pulumi login"),
         ({"PULUMI_BACKEND_URL": "file:///nowhere"}, "deploy", "backend is unreachable"),
         ({"PULUMI_BACKEND_URL": "file://bin"}, "rebuild --yes", "logged in to has no stack test"),
@@ -46,9 +45,12 @@ def test_a_mistake_in_the_command_or_the_shell_is_explained(
         assert expected in error_of(command, production, capsys)
 
 
-def test_a_missing_passphrase_is_reported_until_it_is_in_the_default_file(
+def test_a_wrong_or_missing_passphrase_is_reported_until_it_is_in_the_default_file(
     production: Production, capsys: Output
 ) -> None:
+    production.stack.settings.set("honeydue:secrets.KEY", "value", secret=True)
+    with mock.patch.dict(os.environ, {passphrase.VALUE: "old"}):
+        assert "unset PULUMI_CONFIG_PASSPHRASE" in error_of("status", production, capsys)
     with mock.patch.dict(os.environ, HOME=str(production.folder)):
         value = os.environ.pop(passphrase.VALUE)
         os.environ.pop(passphrase.FILE, None)
@@ -57,6 +59,7 @@ def test_a_missing_passphrase_is_reported_until_it_is_in_the_default_file(
         file.parent.mkdir(parents=True)
         file.write_text(f"{value}\n")
         assert cli.main(["releases"]) == 0
+        assert production.stack.settings.decrypted()["honeydue:secrets"] == {"KEY": "value"}
 
 
 def test_a_merge_conflict_in_the_stack_file_is_reported(

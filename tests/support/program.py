@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import os
 import re
 import runpy
@@ -10,7 +11,6 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +30,7 @@ from tests.support.recording import Outputs, Recorded, Recording, record
 from tests.support.steps import Steps
 
 MAIN = REPOSITORY / "__main__.py"
+_recordings: dict[str, Recording] = {}
 
 
 class UnreachableCluster(Cluster):
@@ -76,11 +77,13 @@ def fake_vendors() -> Iterator[Vendors]:
             listener.stop()
 
 
-@cache
 def run(*changes: sample.Change) -> Recording:
     """Record a first `up`. The result is cached, so the run has its own fake vendors."""
-    with fake_vendors(), pytest.MonkeyPatch.context() as patch:
-        return rerun(patch, *changes)
+    config = json.dumps(sample.settings(*changes).config)
+    if config not in _recordings:
+        with fake_vendors(), pytest.MonkeyPatch.context() as patch:
+            _recordings[config] = rerun(patch, *changes)
+    return _recordings[config]
 
 
 def rerun(

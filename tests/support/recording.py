@@ -17,6 +17,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -186,8 +187,9 @@ class _Monitor(mocks.MockMonitor):
 
     def _note(self, request: Any) -> None:
         """Record the request without its source position."""
-        message = json_format.MessageToDict(request)
-        self._recording.requests.append({**message, "sourcePosition": None, "stackTrace": None})
+        request.ClearField("sourcePosition")
+        request.ClearField("stackTrace")
+        self._recording.requests.append(json_format.MessageToDict(request))
 
     def RegisterResourceOutputs(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
         plain, _ = _plain(json_format.MessageToDict(request.outputs))
@@ -256,12 +258,18 @@ def record(
         exports = getattr(runtime_settings.get_root_resource(), "outputs", {})
         return pulumi.Output.all(**exports).apply(recording.exports.update)
 
-    with _event_loop():
+    @_event_loop()
+    def run_with_mocks() -> None:
         runtime_settings.configure(runtime_settings.Settings(project="honeydue", stack=stack))
         runtime_settings.set_root_resource(None)  # type: ignore[arg-type]  # as it is at first
         monitor = _Monitor(recording, outputs, call)
         mocks.set_mocks(monitor.mocks, "honeydue", stack, preview, monitor=monitor)
         pulumi.runtime.test(run)()  # type: ignore[no-untyped-call]  # the SDK's
+
+    # A thread has its own copy of the SDK's settings. It also has a short call stack, which the SDK
+    # serializes for every resource.
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(run_with_mocks).result()
     return recording
 
 

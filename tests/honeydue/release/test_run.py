@@ -148,16 +148,14 @@ def test_a_password_comes_before_its_route_which_keeps_its_name(
     assert run().named(route.name)
 
 
-@pytest.mark.parametrize(
-    ("written", "expected"),
-    [(1, ("pending", "")), (2, ("pending", "1234abcd")), (3, ("deployed", "1234abcd"))],
-)
 def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
-    monkeypatch: pytest.MonkeyPatch, written: int, expected: tuple[str, str]
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     before = run(EVERYTHING, MIGRATES)
     checkpoints = [one for one in release(monkeypatch, Steps()) if one.name.startswith("revision-")]
-    history = read_history(map(vars, [*before, *checkpoints[:written]]))
-    first, second = history.revisions
-    assert (second.status, second.backup) == expected
-    assert len(history.releases_of([first, second])) == 2
+    results = [("pending", ""), ("pending", "1234abcd"), ("deployed", "1234abcd")]
+    for written, expected in enumerate(results, start=1):
+        history = read_history(map(vars, [*before, *checkpoints[:written]]))
+        first, second = history.revisions
+        assert (second.status, second.backup) == expected
+        assert len(history.releases_of([first, second])) == 2
