@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from honeydue.config import versions
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries
@@ -23,6 +25,7 @@ def preview(folder: Path, programs: Path, project: str, program: str, **more: st
     ).stdout  # fmt: skip
 
 
+@pytest.mark.gate
 def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
     tmp_path: Path, programs: Path
 ) -> None:
@@ -36,6 +39,7 @@ def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
     assert "it runs" in preview(tmp_path, programs, PROJECT, program)
 
 
+@pytest.mark.gate
 def test_only_a_newer_cli_gets_a_message_with_a_fix(tmp_path: Path, programs: Path) -> None:
     assert f"v{versions.PULUMI_CLI}" == binaries.PULUMI_VERSION
     program = """

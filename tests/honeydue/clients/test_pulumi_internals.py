@@ -112,6 +112,7 @@ def test_amend_all_receives_each_resource_before_its_constructor_returns() -> No
     record(program)
 
 
+@pytest.mark.gate
 def test_all_config_lists_keys_in_a_subprocess_and_in_this_process(
     stack: automation.Stack, tmp_path: Path
 ) -> None:
@@ -125,6 +126,7 @@ def test_all_config_lists_keys_in_a_subprocess_and_in_this_process(
     assert config["honeydue:misspelt"] == "value"
 
 
+@pytest.mark.gate
 def test_amend_subtree_keeps_options_that_a_transform_drops(stack: automation.Stack) -> None:
     """If the transform starts to keep them, consider replacing `amend_subtree` with it."""
     inputs = {"input": "changed"}
@@ -151,6 +153,7 @@ def test_amend_subtree_keeps_options_that_a_transform_drops(stack: automation.St
     assert "replaceWith" not in state["transformed"]
 
 
+@pytest.mark.gate
 def test_the_credentials_transform_blocks_only_changed_cloudflare_resources(
     stack: automation.Stack, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -108,6 +108,7 @@ def test_a_new_stack_gets_the_newest_tested_k3s_even_if_stable_is_newer(
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")
+@pytest.mark.gate
 def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:

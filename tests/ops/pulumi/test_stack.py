@@ -87,6 +87,7 @@ def test_pulumi_errors_include_a_fix(
         production.stack.engine.preview()
 
 
+@pytest.mark.gate
 def test_state_import_refuses_after_a_concurrent_change(production: Production) -> None:
     read = production.stack.backend.export()
     production.stack.backend.replace_state(read)  # nothing has changed
