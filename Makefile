@@ -91,12 +91,12 @@ test-program: $(STAMP) ## test only the Pulumi program (two minutes; needs no Go
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
 	@$(PYTEST) -m "not (gate or long)" tests/honeydue
 
-lint: $(STAMP) ## run ruff, import-linter and mypy --strict (for Linux and macOS)
+lint: $(STAMP) ## run ruff, import-linter and mypy (for Linux and macOS)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/lint-imports --no-cache --no-logo
 	@$(BIN)/mypy
-	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
+	@$(BIN)/mypy --config-file .ci/mypy-macos.ini
 
 reference: $(STAMP) ## regenerate docs/reference from the code
 	@$(BIN)/python -m scripts.reference
