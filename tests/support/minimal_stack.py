@@ -21,6 +21,7 @@ from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Rebuild
 from rehearsal.clouds.http import Listener
+from rehearsal.serve import GO_RUNTIME
 from tests.support.fake_cluster import FakeCluster
 
 PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
@@ -117,6 +118,7 @@ def environment(folder: Path, programs: Path) -> dict[str, str]:
         "PULUMI_CONFIG_PASSPHRASE": "test",
         "PULUMI_SKIP_UPDATE_CHECK": "true",
         "XDG_STATE_HOME": str(folder / "machine"),
+        **GO_RUNTIME,
     }
 
 

@@ -20,6 +20,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from honeydue.clients.kubernetes import NAMESPACE
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.cluster.clients import APPLY, Api, Refused
 from rehearsal.home import REPOSITORY
@@ -43,8 +44,6 @@ BOOK: Final = sample.both(
     sample.config("secrets.METRICS_TOKEN", "canary-metrics"),
     sample.config("secrets.LOGS_TOKEN", "canary-logs"),
 )
-NAMESPACE: Final = "book"
-"""In place of `honeydue`, where other tests leave their pods."""
 CORE: Final = f"/api/v1/namespaces/{NAMESPACE}"
 VENDOR: Final = "metrics.vendor.net"
 
@@ -58,13 +57,8 @@ def api(kubeconfig: str) -> Api:
     for kind, resource in itertools.product(kinds, declared(BOOK)):
         if resource.inputs.get("kind") != kind or "kube-system" in id_of(resource.inputs):
             continue
-        text = re.sub('"honeydue(-images-pods)?"', f'"{NAMESPACE}"', json.dumps(resource.inputs))
-        manifest = json.loads(text)
-        if kind == "ValidatingAdmissionPolicyBinding":  # It would refuse other tests' images.
-            selector = {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}}
-            manifest["spec"]["matchResources"] = {"namespaceSelector": selector}
-        path = path_of(resource.type, id_of(manifest))
-        api.call("PATCH", f"{path}?fieldManager=test&force=true", manifest, APPLY)
+        path = path_of(resource.type, id_of(resource.inputs))
+        api.call("PATCH", f"{path}?fieldManager=test&force=true", resource.inputs, APPLY)
     until(lambda: api.get(f"{CORE}/serviceaccounts/default"))
     return api
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 import yaml
 
 from honeydue.kubernetes import access
@@ -29,8 +28,8 @@ def authorized_groups(recording: Recording) -> dict[str, str]:
     return {subject["name"].split(":")[1]: subject["name"] for subject in binding["subjects"]}
 
 
-def test_each_kubeconfig_has_its_own_bound_group(monkeypatch: pytest.MonkeyPatch) -> None:
-    recording = with_people(monkeypatch, operator=1, anna=2)
+def test_each_kubeconfig_has_its_own_bound_group() -> None:
+    recording = with_people(operator=1, anna=2)
     groups = authorized_groups(recording)
     assert groups.keys() == {"operator", "anna"}
     for person, number in (("operator", 1), ("anna", 2)):
@@ -44,6 +43,6 @@ def test_each_kubeconfig_has_its_own_bound_group(monkeypatch: pytest.MonkeyPatch
     assert [user["name"] for user in users] == ["system:admin", "operator", "anna"]
     assert yaml.safe_load(texts[2])["contexts"][0]["context"]["namespace"] == "honeydue"
     assert len({user["user"]["client-key-data"] for user in users}) == 3
-    after = authorized_groups(with_people(monkeypatch, operator=1, anna=3))
+    after = authorized_groups(with_people(operator=1, anna=3))
     assert after["operator"] == groups["operator"]
     assert after["anna"] != groups["anna"], "the old key is shut out"

@@ -17,7 +17,7 @@ def test_the_api_server_stores_every_object_unchanged(kubeconfig: str) -> None:
     """Otherwise the official provider could show a diff in every preview."""
     api = Api.of(kubeconfig)
     for resource in declared():
-        # The image admission policy would reject other tests' images.
+        # test_admission_policy.py tests the image admission policy.
         if resource.type.startswith("kubernetes:") and "Admission" not in resource.type:
             path = f"{path_of(resource.type, id_of(resource.inputs))}?fieldManager=test&force=true"
             live = api.call("PATCH", path, resource.inputs, APPLY)

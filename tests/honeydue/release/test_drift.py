@@ -30,7 +30,7 @@ class Production:
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
         self._file.write_text(kubeconfig)
-        # The image admission policy would reject other tests' images.
+        # The image admission policy would reject the images of the manual changes.
         self.entries: list[dict[str, Any]] = [
             {key: getattr(resource, key) for key in ("type", "urn", "inputs", "outputs")}
             for resource in declared()

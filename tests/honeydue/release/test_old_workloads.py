@@ -28,7 +28,7 @@ from tests.support.cluster_objects import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
-IMAGE: Final = DATABASE_IMAGES["restic"]  # Allowed by other tests' admission policies.
+IMAGE: Final = DATABASE_IMAGES["restic"]
 ROLLING: Final = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
 SECURITY: Final = {
     "allowPrivilegeEscalation": False,

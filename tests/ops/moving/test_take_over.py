@@ -52,8 +52,6 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     kinds = [*definitions(), *(o for o in system if o["kind"] == "CustomResourceDefinition")]
     assert kubectl("create", "namespace", "shapes")
     assert kubectl("apply", "--server-side", "--force-conflicts", "-f-", typed=yaml.dump_all(kinds))
-    # Other tests enable our admission policy in this cluster. An old cluster has no such policy.
-    assert kubectl("delete", "validatingadmissionpolicybindings", "--all")
     apply = ("apply", f"--filename={SHAPES}")
     assert not wait_until(lambda: [] if kubectl(*apply) else ["the new kinds are not served"], 120)
     assert kubectl("wait", "deployments", "--all", "--for=condition=Available", "--timeout=5m")
@@ -72,7 +70,6 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
             "secrets": imported.secrets,
         }
         yield Result(old, imported, parse("prod", {**sample.CONFIG, **own}))
-    kubectl("delete", "namespace", "shapes", "--wait=false")
 
 
 def test_each_workload_becomes_a_service(result: Result) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 import httpx
 import pytest
@@ -19,18 +20,16 @@ pytestmark = pytest.mark.long
 KILLED, LOST_RESPONSE = FAILURES[1], FAILURES[4]
 
 
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Yield a shared stack. It starts empty, and tests that deploy it leave it complete."""
-    new_lab = Lab(tmp_path_factory.mktemp("lab"))
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    new_lab = Lab(tmp_path)
     with new_lab.serving():
         yield new_lab
 
 
 @pytest.fixture
 def deployed(lab: Lab) -> Lab:
-    if not lab.stack.backend.export()["resources"]:  # No earlier test has deployed the stack.
-        assert lab.up()[0] == 0
+    assert lab.up()[0] == 0
     return lab
 
 
