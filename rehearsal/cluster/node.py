@@ -33,7 +33,7 @@ from rehearsal.kubelet.agent import Kubelet
 from rehearsal.kubelet.pod import NodeFacts
 
 POLL: Final = 0.25  # polling interval in seconds
-HOUSEKEEPING: Final = 1.0
+HOUSEKEEPING: Final = 3.0  # seconds between the rounds of the simulated controllers
 CRITICAL: Final = ("cluster_cidr", "disable", "password", "secrets_encryption", "service_cidr")
 """The settings we use that K3s requires to match on all servers (docs.k3s.io/cli/server)."""
 
@@ -402,12 +402,12 @@ class K3sNode:
         api = self.api()
         assert api
         while True:
-            self._pause(HOUSEKEEPING)
             with contextlib.suppress(Unreachable, Refused):
                 self._drop_departed_members()
                 if not any(n.runs() and n.machine.id < self.machine.id for n in self._managers()):
                     self._around.publish(self, commands.kubeconfig(self._layout, "client-admin"))
                     helm.reconcile(api)
+            self._pause(HOUSEKEEPING)
 
     def _managers(self) -> list[K3sNode]:
         return [node for node in self._around.neighbours(self) if node.layout]

@@ -36,6 +36,7 @@ Json = dict[str, Any]
 BACK_OFF: Final = (1, 10, 20, 40, 80, 160)  # restart delays in seconds; 300 thereafter
 CRASH_SECONDS: Final = 0.5  # how long a crashing container runs
 POLL_SECONDS: Final = 0.2  # polling interval in seconds
+STEADY_SECONDS: Final = 1  # the same for a ready process that is not expected to exit
 RETRY: Final = 0.3  # seconds before retrying a failed API request
 GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # the pod was deleted or replaced
 _PROBE_FAILURE: Final = "probe failed: HTTP probe failed with statuscode: 503"
@@ -94,6 +95,7 @@ class Pod:
         self.path = path_of(about["namespace"], about["name"])
         self.folder: Path = node.folder / "pods" / str(about["uid"])
         self._node = node
+        self._is_job = spec.get("restartPolicy", "Always") != "Always"
         self._first = [_Container(init) for init in spec.get("initContainers") or ()]
         self._beside = [_Container(container) for container in spec["containers"]]
         substitutes = node.kubelets.programs
@@ -235,7 +237,7 @@ class Pod:
                 self._succeeds(probe["exec"], 3) if "exec" in probe else ready
             )
             container.becomes(runs, started=True, ready=ready)
-            self._wait(POLL_SECONDS)
+            self._wait(STEADY_SECONDS if ready and not self._is_job else POLL_SECONDS)
         self._process = None
         assert self.console
         self.console.end()
@@ -245,12 +247,11 @@ class Pod:
         log, spec = self._log(container, container.restarts), container.spec
         simulated = b"this container is simulated, so it writes no log and runs nothing"
         log.write_bytes(stamped(simulated + b" (for real containers: make rehearse IMAGES=1)\n"))
-        is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
         match failure.kind:
-            case "job-fails" if is_job:
+            case "job-fails" if self._is_job:
                 log.write_bytes(stamped(b'ERROR: relation "reminders" already exists\n'))
                 return 1
-            case "slow" if is_job:
+            case "slow" if self._is_job:
                 container.becomes(runs, started=True, ready=True)
                 self._wait(failure.seconds)
             case "crashes":
@@ -258,12 +259,12 @@ class Pod:
                 log.write_bytes(stamped(panic))
                 self._wait(CRASH_SECONDS)
                 return 1
-            case "exits" if not is_job:
+            case "exits" if not self._is_job:
                 container.becomes(runs, started=True, ready=True)
                 self._wait(failure.seconds)
                 log.write_bytes(stamped(b"fatal: this commit exits after a while\n"))
                 return 1
-            case "never-ready" if not is_job:
+            case "never-ready" if not self._is_job:
                 self._record_event("Warning", "Unhealthy", f"Readiness {_PROBE_FAILURE}")
                 container.becomes(runs, started=True)
                 self._wait()
@@ -276,7 +277,7 @@ class Pod:
                     message = f"Container {spec['name']} failed startup probe, will be restarted"
                     self._record_event("Normal", "Killing", message)
                     return 128 + signal.SIGKILL
-        if container is self._main and not is_job:
+        if container is self._main and not self._is_job:
             container.becomes(runs, started=True, ready=True)
             self._wait()
         return 0
