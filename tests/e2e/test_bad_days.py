@@ -149,7 +149,7 @@ Fault = Callable[[Day], None]
 LOSSES: Final = (one_server, two_servers, all_servers, a_location, the_state, the_keys)
 FAULTS: Final = ((sold_out, new_address), (edited_file, missing_image, killed))
 """Combined with each loss, these cover every pair of a loss and a fault."""
-IN_THE_GATE: Final = ((one_server, FAULTS[1]), (two_servers, FAULTS[0]))
+IN_THE_GATE: Final = ((one_server, FAULTS[1]),)
 
 
 @pytest.mark.parametrize(

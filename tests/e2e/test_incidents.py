@@ -37,11 +37,11 @@ from tests.support.user import User, repeating
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.gate,
     pytest.mark.production(setup=one_node_with_a_migration),
 ]
 
 
+@pytest.mark.long
 def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: Operator) -> None:
     operator.must(*KUBECTL, "scale", "deploy/worker", "--replicas=0")
     operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
@@ -59,6 +59,7 @@ def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: 
     assert (repair["action"], repair["reverted"]) == ("repair", ["worker"])
 
 
+@pytest.mark.long
 def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Operator) -> None:
     good = operator.settings()["honeydue:release"]
     operator.behave("admin", "ok", "1")
@@ -72,6 +73,7 @@ def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Op
     assert (settings["commit"], settings["changed"]) == (good, ["database.directHost"])
 
 
+@pytest.mark.gate
 def test_a_restore_to_another_server_recovers_the_data_and_switches_backups_and_the_migration(
     operator: Operator,
 ) -> None:
@@ -100,6 +102,7 @@ def test_a_restore_to_another_server_recovers_the_data_and_switches_backups_and_
     assert operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "DBSIZE") == "0\n"
 
 
+@pytest.mark.long
 def test_a_rollback_keeps_the_secret_and_the_database_of_a_half_finished_deploy(
     operator: Operator,
 ) -> None:
@@ -120,6 +123,7 @@ def test_a_rollback_keeps_the_secret_and_the_database_of_a_half_finished_deploy(
     )
 
 
+@pytest.mark.long
 def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_backup(
     operator: Operator,
 ) -> None:
@@ -142,6 +146,7 @@ def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_
     assert templates(operator)["api"]["spec"]["containers"][0]["image"] == image
 
 
+@pytest.mark.long
 def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password(
     operator: Operator,
 ) -> None:

@@ -35,7 +35,6 @@ from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.gate,
     pytest.mark.production(setup=one_node_with_a_migration),
 ]
 
@@ -46,10 +45,12 @@ def audit(operator: Operator, block: str) -> str:
     return operator.must("bash", "-c", f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}")
 
 
+@pytest.mark.gate
 def test_the_official_provider_is_used(operator: Operator) -> None:
     assert "kubernetes" not in without_official_plugin(Home(operator.home))
 
 
+@pytest.mark.gate
 def test_a_release_is_previewed_deployed_rolled_back_and_audited(operator: Operator) -> None:
     pods = templates(operator)
     release_with_a_backup_before_its_migration(operator)
@@ -115,6 +116,7 @@ def audit_without_the_passphrase(operator: Operator) -> None:
     assert "History::history" in audit(operator, audit_commands()[-1])
 
 
+@pytest.mark.gate
 def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator) -> None:
     pods, good = templates(operator), operator.settings()["honeydue:release"]
     operator.must("git", "-C", f"{operator.home}/app", "reset", "--hard", good)
@@ -130,6 +132,7 @@ def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator
     set_commit(operator, "worker", "ok")
 
 
+@pytest.mark.long
 def test_a_hung_migration_shows_its_last_log_line_until_its_job_is_deleted(
     operator: Operator,
 ) -> None:
@@ -143,6 +146,7 @@ def test_a_hung_migration_shows_its_last_log_line_until_its_job_is_deleted(
     assert templates(operator) == pods
 
 
+@pytest.mark.long
 def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator) -> None:
     pods = templates(operator)
     set_commit(operator, "api", "never-ready")
@@ -154,6 +158,7 @@ def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator
     assert templates(operator) == pods
 
 
+@pytest.mark.long
 def test_a_release_whose_url_loops_fails(operator: Operator) -> None:
     loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
     change(operator, {"api": {"middlewares": [loop]}})
@@ -165,6 +170,7 @@ def test_a_release_whose_url_loops_fails(operator: Operator) -> None:
     output_of(operator, *ROLLBACK)
 
 
+@pytest.mark.gate
 def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Operator) -> None:
     operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=2")
     operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
@@ -183,6 +189,7 @@ def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Oper
     assert "warning" not in output_of(operator, *PREVIEW, "--expect-no-changes")
 
 
+@pytest.mark.long
 def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change(
     operator: Operator,
 ) -> None:
@@ -204,6 +211,7 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     assert "198.51.100.7" in str(operator.fake_state("hcloud")["firewalls"])
 
 
+@pytest.mark.long
 def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) -> None:
     count = len(operator.revisions())
     change(operator, {"worker": {"memory": "400Mi"}})

@@ -50,7 +50,6 @@ def two_nodes_with_containers(operator: Operator) -> None:
 
 pytestmark = [
     pytest.mark.images,
-    pytest.mark.gate,
     pytest.mark.production(setup=two_nodes_with_containers),
 ]
 
@@ -93,6 +92,7 @@ def renamed(operator: Operator, **names: str) -> None:
     )
 
 
+@pytest.mark.gate
 def test_network_policies_apply_from_a_pods_first_connection(
     operator: Operator,
 ) -> None:
@@ -102,6 +102,7 @@ def test_network_policies_apply_from_a_pods_first_connection(
         assert "connection refused" in output_of(operator, *run, "connect", address, code=1)
 
 
+@pytest.mark.gate
 def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     operator: Operator,
 ) -> None:
@@ -126,6 +127,7 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     assert operator.changes() == {}
 
 
+@pytest.mark.gate
 def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert(
     operator: Operator,
 ) -> None:
@@ -146,6 +148,7 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
         assert "refused" in operator.run(*shell, connect).err
 
 
+@pytest.mark.long
 def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator) -> None:
     with User(operator).requesting_continuously("/api/database") as responses:
         change(operator, {"api": {"port": 9000, "preDeploy": ["migrate", "up"]}})
@@ -155,6 +158,7 @@ def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator
     assert [response for response in responses if response[1] != 200] == []
 
 
+@pytest.mark.long
 def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: Operator) -> None:
     change(operator, {"api": {"replicas": 1}})
     home = Home(operator.home)
@@ -167,6 +171,7 @@ def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: 
     output_of(operator, *ROLLBACK)
 
 
+@pytest.mark.long
 def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: Operator) -> None:
     wrong_port = {"environment": {"PORT": "3001"}}
     wrong_command = {"healthcheck": ["CMD", "/missing"]}
@@ -183,6 +188,7 @@ def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: O
     assert "connection refused" in Path(file).read_text()
 
 
+@pytest.mark.long
 def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
     operator: Operator,
 ) -> None:
@@ -205,6 +211,7 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
     operator.must(*REDIS, "redis-cli", "DEL", "large")
 
 
+@pytest.mark.gate
 def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: Operator) -> None:
     operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")

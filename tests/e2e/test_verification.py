@@ -41,9 +41,10 @@ def three_api_pods(operator: Operator) -> None:
     operator.up()
 
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate, pytest.mark.production(setup=three_api_pods)]
+pytestmark = [pytest.mark.cluster, pytest.mark.production(setup=three_api_pods)]
 
 
+@pytest.mark.gate
 def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(
     operator: Operator,
 ) -> None:
@@ -53,6 +54,7 @@ def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(
 
 
 @pytest.mark.parametrize("recovery", ["rollback", "up"])
+@pytest.mark.long
 def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, recovery: str) -> None:
     set_commit(operator, "api", "ok", str(len(recovery)))
     pods = templates(operator)
@@ -74,6 +76,7 @@ def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, rec
     assert not objects(operator, "deployments")["api"]["spec"].get("paused")
 
 
+@pytest.mark.gate
 def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator: Operator) -> None:
     operator.must(*SET, "honeydue:verifySeconds", "60")
     set_commit(operator, "worker", "exits", "15")
@@ -87,6 +90,7 @@ def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator
     operator.behave("worker", "ok")
 
 
+@pytest.mark.long
 def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator) -> None:
     set_commit(operator, "api", "answers-500", "1")
     change(operator, {"api": {"smokeTest": ["/api/tasks/"]}})
@@ -95,6 +99,7 @@ def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator
     change(operator, {"api": {"smokeTest": []}})
 
 
+@pytest.mark.long
 def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator: Operator) -> None:
     set_commit(operator, "api", "answers-500", "1")
     assert "Verification was skipped" in operator.up(HONEYDUE_NO_VERIFY="1")
@@ -105,6 +110,7 @@ def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator
     assert "errors in" in operator.revisions()[-1]["verification"]
 
 
+@pytest.mark.long
 def test_a_worker_that_is_stopped_during_the_canary_stays_stopped(operator: Operator) -> None:
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
     with operator.terminal(*UP) as terminal:

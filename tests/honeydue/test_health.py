@@ -86,7 +86,7 @@ GOOD: Final[dict[str, Rate]] = {
 }
 
 
-@pytest.mark.parametrize("per_second", [1, pytest.param(10, marks=pytest.mark.gate)])
+@pytest.mark.parametrize("per_second", [1, pytest.param(10, marks=pytest.mark.long)])
 @pytest.mark.parametrize("situation", GOOD)
 def test_under_one_percent_of_good_releases_are_rejected(situation: str, per_second: int) -> None:
     rejected = [
