@@ -87,7 +87,7 @@ faults: $(STAMP) ## inject faults into deploys and check recovery from each (hal
 	@$(BIN)/python -m scripts.faults
 endif
 
-test-program: $(STAMP) ## test only the Pulumi program (two minutes; needs no Go or network)
+test-program: $(STAMP) ## test only the Pulumi program (no cluster)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
 	@$(PYTEST) -m "not (gate or long)" tests/honeydue
 

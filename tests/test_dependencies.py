@@ -91,3 +91,10 @@ def test_no_private_key_is_committed_outside_of_the_tests() -> None:
     names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=REPOSITORY, text=True)
     files = [REPOSITORY / name for name in names.splitlines()]
     assert [file for file in files if file.is_file() and key.search(file.read_bytes())] == []
+
+
+def test_no_test_module_is_imported() -> None:
+    """Shared helpers belong in fixtures or support modules."""
+    pattern = r"^\s*(from|import) .*\b(test_|conftest)"
+    files = [*REPOSITORY.glob("tests/**/*.py"), *REPOSITORY.glob("scripts/**/*.py")]
+    assert [file for file in files if re.search(pattern, file.read_text(), re.MULTILINE)] == []
