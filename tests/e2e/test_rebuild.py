@@ -9,7 +9,7 @@ from tests.e2e.outages import PARTIES, unreachable
 from tests.e2e.setups import (
     three_nodes,
 )
-from tests.support.actions import SET, change, templates
+from tests.support.actions import SET, templates
 from tests.support.operator import NODES, OPS, Operator
 from tests.support.user import User
 
@@ -71,14 +71,6 @@ def test_a_killed_rebuild_resumes_in_an_empty_cluster(operator: Operator, user: 
     user.soon(lambda: "NotFound" in operator.kubectl(keys, "get", "namespace", "honeydue").err)
     operator.must(*REBUILD)
     assert operator.ready_nodes() == NODES
-    assert operator.changes() == {}
-
-
-def test_production_is_rebuilt_and_migrated_after_losing_everything(operator: Operator) -> None:
-    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
-    operator.rehearsal("lose", "everything")
-    operator.must("pulumi", "stack", "init", "rehearsal")
-    assert "preDeploy" in operator.must(*REBUILD)
     assert operator.changes() == {}
 
 

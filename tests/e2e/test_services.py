@@ -75,7 +75,10 @@ def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     assert operator.changes() == {}
 
 
-def test_production_with_all_changes_is_created_from_nothing(operator: Operator) -> None:
+def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator) -> None:
+    operator.rehearsal("lose", "everything")
+    operator.run("pulumi", "stack", "init", "rehearsal")
+    assert "preDeploy" in output_of(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
     status = output_of(operator, *OPS, "status")
     for line in (
         "api +4 of 4",
