@@ -13,6 +13,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import commands
+from honeydue.clients.pulumi_internals import hide_abandoned_program
 from rehearsal.tools import binaries
 
 pytest.register_assert_rewrite("tests.support")
@@ -27,6 +28,11 @@ os.environ["PATH"] = binaries.path()
 
 _WITH_REGISTRY = ("test_browser.py", "test_miniflux.py", "test_pod_network.py")
 """These rehearsals use the same registry port, so they must run one after another."""
+
+
+def pytest_sessionstart() -> None:
+    """Install our hook after pytest's, because some tests use the Automation API as `ops` does."""
+    hide_abandoned_program()
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -100,8 +100,6 @@ def rerun(
     settings = sample.settings(*changes)
     monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
     monkeypatch.setattr("honeydue.clients.state.resources_now", lambda *_: [*map(vars, state)])
-    # It would hide leaked coroutines from pytest.
-    monkeypatch.setattr("honeydue.clients.pulumi_internals.hide_abandoned_program", lambda: None)
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
