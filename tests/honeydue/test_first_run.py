@@ -23,6 +23,7 @@ from rehearsal.clouds.http import Listener
 from rehearsal.database import Postgres
 from rehearsal.home import Home
 from rehearsal.serve import DATABASE_PORT
+from rehearsal.tools import binaries, cache
 from rehearsal.traffic.routing import edge_pair
 from tests.support import sample
 
@@ -30,6 +31,7 @@ from tests.support import sample
 def test_the_default_url_verifies_a_server_that_requires_tls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    cache.make(binaries.SERVERS)
     home, address = Home(tmp_path), "127.63.255.254"
     pair = edge_pair(home, ["honeydue.test"], address)
     settings = sample.settings()
