@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import os
 import signal
@@ -57,6 +58,26 @@ def _unfreeze_objects() -> None:
     Hypothesis relies on `gc.get_referrers()`, which ignores frozen objects.
     """
     gc.unfreeze()
+
+
+@pytest.fixture(autouse=True)
+def _close_event_loops() -> Iterator[None]:
+    """Close the event loops that a test has created, so that no later test is blamed for them.
+
+    Pulumi's SDK creates one in each thread of the Automation API that logs, and never closes it.
+    """
+    loops: list[asyncio.AbstractEventLoop] = []
+    create = asyncio.new_event_loop
+
+    def tracked() -> asyncio.AbstractEventLoop:
+        loops.append(loop := create())
+        return loop
+
+    with mock.patch("asyncio.new_event_loop", tracked):
+        yield
+    for loop in loops:
+        if not loop.is_running():
+            loop.close()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
