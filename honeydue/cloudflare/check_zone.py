@@ -14,7 +14,7 @@ from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.clients.pulumi_internals import when_unknown
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 Result = TypeVar("Result")

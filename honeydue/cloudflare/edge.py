@@ -15,7 +15,7 @@ from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
 from honeydue.config.cluster import OperatorNetwork
 from honeydue.config.dns import DnsSettings
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 
 

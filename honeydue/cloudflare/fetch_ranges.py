@@ -21,7 +21,7 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.https import HEADERS, trusted_cas
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 
 API: Final = "https://api.cloudflare.com/client/v4"

@@ -10,7 +10,7 @@ import pulumi_cloudflare as cloudflare
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import CREATED_BY
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 
 

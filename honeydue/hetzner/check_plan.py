@@ -20,7 +20,7 @@ from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import is_known
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.mode import is_rebuild, is_rollback
+from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.k3s.pki import Pki

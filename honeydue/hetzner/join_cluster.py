@@ -19,7 +19,7 @@ from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import peek
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.mode import is_rebuild, is_rollback
+from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner import outage

@@ -15,7 +15,7 @@ from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config.cluster import ClusterSettings, Operator
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.hetzner import check_plan, join_cluster, outage
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.firewall import Firewall, FirewallArgs

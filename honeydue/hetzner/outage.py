@@ -17,7 +17,7 @@ from honeydue.clients import state
 from honeydue.clients.cloudflare import is_parked, node_of_record
 from honeydue.clients.cluster import Cluster
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.mode import is_rebuild
+from honeydue.config.operation import is_rebuild
 from honeydue.errors import NodeError, UnreachableError
 
 NODES: Final = "honeydue:hetzner:Nodes"

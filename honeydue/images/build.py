@@ -41,7 +41,7 @@ from honeydue.clients.registry import (
 )
 from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
-from honeydue.config.mode import is_rebuild, is_rollback
+from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError
 

@@ -17,7 +17,7 @@ from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes import Kubernetes, Manifest, name_in
-from honeydue.config.mode import is_rollback
+from honeydue.config.operation import is_rollback
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError, UnreachableError

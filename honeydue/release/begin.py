@@ -19,16 +19,17 @@ from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
 from honeydue.clients.pulumi_internals import all_config
-from honeydue.config import alerts, checks, mode, overrides, parsing, services, stacks
+from honeydue.config import alerts, checks, operation, overrides, parsing, services, stacks
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
-from honeydue.release import drift, revert, rollback, store
-from honeydue.release.dangers import dangers
+from honeydue.release import drift, revert, store
 from honeydue.release.history import Action, History
-from honeydue.release.plan import Plan
-from honeydue.release.summary import render, summarize
+from honeydue.release.planning import restore
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import render, summarize
 
 
 @dataclass(frozen=True)
@@ -51,26 +52,26 @@ def read_plan() -> Plan:
     """
     _name_the_stack_in_advice(pulumi.get_stack())
     overrides.refuse_for_a_real_stack(pulumi.get_stack())
-    command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
+    command = cast("Action | None", os.environ.get(operation.COMMAND) or None)
     if command not in (None, *get_args(Action)):
         raise OpsError(
-            f"the environment variable {mode.COMMAND} is reserved for `ops`",
-            f"unset {mode.COMMAND}",
+            f"the environment variable {operation.COMMAND} is reserved for `ops`",
+            f"unset {operation.COMMAND}",
         )
-    no_verify = mode.is_set(mode.NO_VERIFY)
+    no_verify = operation.is_set(operation.NO_VERIFY)
     history = _read_history()  # First, because a stack that is too old also has invalid settings.
-    if mode.is_rollback():
-        target = rollback.choose_target(history, os.environ[mode.ROLLBACK])
-        code_only = mode.is_set(mode.CODE_ONLY)
-        plan = rollback.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
+    if operation.is_rollback():
+        target = restore.choose_target(history, os.environ[operation.ROLLBACK])
+        code_only = operation.is_set(operation.CODE_ONLY)
+        plan = restore.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
         return replace(plan, command=command or plan.command, no_verify=no_verify)
     return Plan(
         settings=load_settings(),
         history=history,
         command=command,
         no_verify=no_verify,
-        no_backup=mode.is_set(mode.NO_BACKUP),
-        no_migration=mode.is_set(mode.NO_MIGRATION),
+        no_backup=operation.is_set(operation.NO_BACKUP),
+        no_migration=operation.is_set(operation.NO_MIGRATION),
     )
 
 
@@ -137,7 +138,7 @@ def announce(plan: Plan) -> None:
         for one in alerts.unconfigured_warnings(plan.settings.config):
             pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
-    for danger in () if mode.is_set(mode.DANGERS_SHOWN) else dangers(plan):
+    for danger in () if operation.is_set(operation.DANGERS_SHOWN) else dangers(plan):
         pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
         is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live
@@ -213,12 +214,12 @@ def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
 
 def _respect_lock(cluster: Cluster) -> None:
     holder = lock.current(cluster)
-    if not holder or holder.killed or mode.is_set(mode.IGNORE_LOCK):
+    if not holder or holder.killed or operation.is_set(operation.IGNORE_LOCK):
         return
     if holder.is_local and holder.process == os.getpid():  # `ops` runs the program itself.
         return
     what = f"another command is changing production: {holder}"
     if not pulumi.runtime.is_dry_run():
-        command = f"{mode.IGNORE_LOCK}=1 {commands.pulumi('up')}"
+        command = f"{operation.IGNORE_LOCK}=1 {commands.pulumi('up')}"
         raise OpsError(what, f"wait for it to finish; if it was killed: {command}")
     pulumi.log.warn(what)

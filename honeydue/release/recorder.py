@@ -10,7 +10,7 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.release.history import signature
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release
 from honeydue.release.store import Store
 

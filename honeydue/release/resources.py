@@ -16,7 +16,7 @@ from honeydue.clients.pulumi_internals import (
     value_of,
 )
 from honeydue.release.drift import WORKLOADS, Drift
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 
 
 class Resources:

@@ -30,12 +30,13 @@ from honeydue.clients.kubernetes import name_in
 from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import value_of
 from honeydue.clients.waiting import Report
-from honeydue.config import middlewares, mode, sides
+from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, old_workloads, pruning, revert, rollback, smoke_test
+from honeydue.release import begin, drift, old_workloads, pruning, revert, smoke_test
 from honeydue.release.background import Background
-from honeydue.release.plan import Plan
+from honeydue.release.planning import restore
+from honeydue.release.planning.plan import Plan
 from honeydue.release.recorder import Recorder
 from honeydue.release.resources import Resources
 from honeydue.release.verification import Verification
@@ -199,7 +200,7 @@ class ReleaseRun:
             raise OpsError(
                 f"no service was changed, because the backup failed: {error.what}",
                 f"{error.fix or commands.ops('status')}\n       Without a backup: "
-                f"{mode.NO_BACKUP}=1 {commands.pulumi('up')}; "
+                f"{operation.NO_BACKUP}=1 {commands.pulumi('up')}; "
                 f"or: {commands.ops('deploy --no-backup')}",
             ) from None
 
@@ -376,7 +377,7 @@ class ReleaseRun:
             file := await asyncio.to_thread(self._verification.save_evidence, what)
         ):
             what += f"\n  logs and events: {file}"
-        return OpsError(what, error.fix or rollback.recovery(self._recorder.history))
+        return OpsError(what, error.fix or restore.recovery(self._recorder.history))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan

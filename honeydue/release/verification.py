@@ -30,7 +30,7 @@ from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import Counts
 from honeydue.release import canary, evidence
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release import drift
 from honeydue.release.begin import with_live_revisions
-from honeydue.release.dangers import Danger
 from honeydue.release.history import Action, History
-from honeydue.release.plan import Plan
+from honeydue.release.planning.dangers import Danger
+from honeydue.release.planning.plan import Plan
 from ops.cluster import old_cluster
 from ops.pulumi.stack import Stack
 from ops.terminal import say

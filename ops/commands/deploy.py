@@ -8,13 +8,13 @@ from typing import Annotated
 import typer
 
 from honeydue import commands
-from honeydue.config import mode
+from honeydue.config import operation
 from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
-from honeydue.release.dangers import dangers
 from honeydue.release.history import History
-from honeydue.release.rollback import failed_rollback, recovery
-from honeydue.release.summary import Label, summarize
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.restore import failed_rollback, recovery
+from honeydue.release.planning.summary import Label, summarize
 from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.engine import variables
@@ -24,7 +24,7 @@ from ops.release import apply
 from ops.release.apply import Outcome
 from ops.release.commits import choose_commits
 from ops.release.preview import losses, show_preview
-from ops.release.rollback import both_options, plan_for, run_rollback
+from ops.release.restore import both_options, plan_for, run_rollback
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
 from ops.vendors.state import complete_state, pending_types
@@ -75,7 +75,7 @@ def deploy(
     command = commands.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
 
     say(f"{title}, on the stack {stack.name}", "bold")
-    skipped = {mode.NO_BACKUP: no_backup, mode.NO_VERIFY: no_verify}
+    skipped = {operation.NO_BACKUP: no_backup, operation.NO_VERIFY: no_verify}
     with stack.draft() as draft, variables(**{name: "1" for name in skipped if skipped[name]}):
         draft.settings.write(commits)
         steps = show_preview(draft)

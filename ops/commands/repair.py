@@ -7,10 +7,10 @@ up`.
 from __future__ import annotations
 
 from honeydue import commands
-from honeydue.config import mode
+from honeydue.config import operation
 from honeydue.errors import OpsError
-from honeydue.release.dangers import dangers
-from honeydue.release.rollback import recovery
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.restore import recovery
 from ops.cluster import old_cluster
 from ops.cluster.consent import Live, require_consent, ways_to_proceed
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
@@ -43,7 +43,7 @@ def repair(
         )
     break_locks(stack, force=break_lock)
     stack.forget()
-    with acquire_lock_if_possible(stack, "repair"), variables(**{mode.COMMAND: "repair"}):
+    with acquire_lock_if_possible(stack, "repair"), variables(**{operation.COMMAND: "repair"}):
         complete_state(stack)
         _refuse_another_release(stack)
         stack.engine.preview()

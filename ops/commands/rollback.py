@@ -13,18 +13,18 @@ from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.local_files import save_file
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
-from honeydue.release.dangers import dangers
 from honeydue.release.history import Revision
-from honeydue.release.plan import Plan
-from honeydue.release.rollback import choose_target, with_admin_emails
-from honeydue.release.summary import render, summarize
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import choose_target, with_admin_emails
+from honeydue.release.planning.summary import render, summarize
 from ops.cluster.consent import Live, require_consent
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.apply import Outcome
-from ops.release.rollback import both_options, code_only_option, plan_for, run_rollback
+from ops.release.restore import both_options, code_only_option, plan_for, run_rollback
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[

@@ -13,10 +13,10 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.stock import Placement
 from honeydue.release.history import History
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import with_admin_emails
+from honeydue.release.planning.summary import Label, Line, describe_changes, summarize
 from honeydue.release.release import Release
-from honeydue.release.rollback import with_admin_emails
-from honeydue.release.summary import Label, Line, describe_changes, summarize
 from ops.cluster.consent import Live
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack

@@ -19,7 +19,7 @@ from honeydue.hetzner import stock
 from honeydue.hetzner.check_plan import Project, refuse_changed
 from honeydue.hetzner.stock import Offer, Placement
 from honeydue.k3s.releases import K3s
-from honeydue.release.dangers import Danger
+from honeydue.release.planning.dangers import Danger
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.rebuild import images

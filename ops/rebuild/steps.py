@@ -21,15 +21,15 @@ from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.state import ROOT
 from honeydue.clients.waiting import wait_until
-from honeydue.config import mode
+from honeydue.config import operation
 from honeydue.config.changes import IMAGES, RELEASE
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
 from honeydue.release import smoke_test
-from honeydue.release.dangers import dangers
-from honeydue.release.summary import render
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.summary import render
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
@@ -63,7 +63,7 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
     Return False if the operator declines. Raises OpsError if the rebuild is blocked or fails.
     """
     say(f"rebuild, on the stack {stack.name}", "bold")
-    with stack.draft() as draft, variables(**{mode.COMMAND: "rebuild"}):
+    with stack.draft() as draft, variables(**{operation.COMMAND: "rebuild"}):
         plan = Rebuild(stack, draft, options, reinstall_all)
         use_deployed_release(plan)
         preflight.validate_options(plan)
@@ -323,7 +323,7 @@ def _apply(plan: Rebuild) -> None:
             report(line)
 
     # The deployed release has already migrated its database.
-    skipped = () if plan.uses_the_file else (mode.NO_MIGRATION, mode.NO_BACKUP)
+    skipped = () if plan.uses_the_file else (operation.NO_MIGRATION, operation.NO_BACKUP)
     say(f"Pulumi's log: {plan.draft.engine.log}")
     if plan.to_reinstall:
         clock.say_once("reinstalling servers")

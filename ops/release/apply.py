@@ -12,7 +12,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue import commands
 from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
-from honeydue.config import mode
+from honeydue.config import operation
 from honeydue.errors import OpsError
 from honeydue.health import Counts
 from honeydue.release import smoke_test
@@ -85,7 +85,7 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
 
     with (
         waiting("Comparing the settings with the Pulumi state") as describe,
-        variables(**{mode.DANGERS_SHOWN: "1"}),
+        variables(**{operation.DANGERS_SHOWN: "1"}),
     ):
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
@@ -94,7 +94,7 @@ def progress_in(event: EngineEvent) -> str:
     """Return the progress message for this engine event, or "" if it has none."""
     step = event.resource_pre_event.metadata if event.resource_pre_event else None
     if step and "Command::release" in step.urn and step.op.value.startswith("create"):
-        return "" if mode.is_rollback() else "building any images that are not in the registry"
+        return "" if operation.is_rollback() else "building any images that are not in the registry"
     diagnostic = event.diagnostic_event
     if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral and not diagnostic.urn:
         return sanitize(without_marks(diagnostic.message))

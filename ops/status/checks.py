@@ -32,7 +32,7 @@ from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
-from honeydue.release.rollback import recovery
+from honeydue.release.planning.restore import recovery
 from ops.cluster import old_cluster
 from ops.status import alerts, schedules, usage
 from ops.status.snapshot import Snapshot, Source

@@ -21,7 +21,7 @@ from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
 from honeydue.errors import OpsError
-from honeydue.release.rollback import recovery
+from honeydue.release.planning.restore import recovery
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic

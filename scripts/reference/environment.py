@@ -6,14 +6,19 @@ from typing import Final
 
 from honeydue import commands
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
-from honeydue.config import mode, overrides
+from honeydue.config import operation, overrides
 from honeydue.config.overrides import OVERRIDES
 from honeydue.images import build
 from scripts.reference.markdown import page, table
 from scripts.reference.models import docstrings
 
-_MODES: Final = {getattr(mode, name): text for name, text in docstrings(mode).items()}
-_FLAGS: Final = (mode.NO_BACKUP, mode.NO_MIGRATION, mode.NO_VERIFY, mode.IGNORE_LOCK)
+_MODES: Final = {getattr(operation, name): text for name, text in docstrings(operation).items()}
+_FLAGS: Final = (
+    operation.NO_BACKUP,
+    operation.NO_MIGRATION,
+    operation.NO_VERIFY,
+    operation.IGNORE_LOCK,
+)
 _STANDARD: Final = {
     "PULUMI_STACK": "The stack to use without `--stack`. Default: the selected stack.",
     "PULUMI_CONFIG_PASSPHRASE": "The passphrase that encrypts the stack's secrets.",

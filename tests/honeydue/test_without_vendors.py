@@ -7,7 +7,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.config.mode import ROLLBACK
+from honeydue.config.operation import ROLLBACK
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
 from tests.support import sample

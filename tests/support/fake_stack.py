@@ -11,7 +11,7 @@ from unittest import mock
 
 import yaml
 
-from honeydue.config import changes, mode
+from honeydue.config import changes, operation
 from honeydue.k3s import go_yaml
 from honeydue.release.history import Action, History
 from ops.commands.deploy import deploy
@@ -51,9 +51,9 @@ class FakeEngine(Engine):
 
     def up(self, *_: Any, **__: Any) -> None:
         production = self.fake.production
-        if number := os.environ.get(mode.ROLLBACK):
-            plan = production.plan_rollback(number, code_only=mode.is_set(mode.CODE_ONLY))
-            plan = replace(plan, command=cast("Action", os.environ[mode.COMMAND]))
+        if number := os.environ.get(operation.ROLLBACK):
+            plan = production.plan_rollback(number, code_only=operation.is_set(operation.CODE_ONLY))
+            plan = replace(plan, command=cast("Action", os.environ[operation.COMMAND]))
         else:
             plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
         self.changes.append("api")

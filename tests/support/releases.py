@@ -17,9 +17,9 @@ from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import choose_target, plan_rollback
 from honeydue.release.release import Release
-from honeydue.release.rollback import choose_target, plan_rollback
 from tests.support import sample
 from tests.support.sample import EVERYTHING
 

@@ -6,7 +6,7 @@ import pytest
 from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
-from honeydue.config.mode import ROLLBACK
+from honeydue.config.operation import ROLLBACK
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from tests.support import sample

@@ -18,10 +18,10 @@ from hypothesis import strategies
 from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.errors import OpsError
-from honeydue.release.dangers import dangers
 from honeydue.release.history import Action
-from honeydue.release.plan import Plan
-from honeydue.release.summary import summarize
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import summarize
 from tests.support.releases import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 SECRET: Final = "database.password"

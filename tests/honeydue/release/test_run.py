@@ -10,7 +10,7 @@ import pytest
 from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
 from honeydue.errors import OpsError
 from honeydue.release.history import History
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 from honeydue.release.store import read_history
 from tests.support import sample
 from tests.support.program import nothing, rerun, run

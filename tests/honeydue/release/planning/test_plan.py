@@ -8,17 +8,17 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import messages, mode, sides
+from honeydue.config import messages, operation, sides
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health import Counts
 from honeydue.release.begin import announce
-from honeydue.release.dangers import dangers
 from honeydue.release.drift import Drift
 from honeydue.release.history import KEPT
-from honeydue.release.plan import Plan
-from honeydue.release.rollback import recovery
-from honeydue.release.summary import summarize
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import recovery
+from honeydue.release.planning.summary import summarize
 from tests.support.releases import (
     FIRST,
     PASSWORD,
@@ -399,6 +399,6 @@ def test_the_program_warns_of_a_danger_unless_ops_prints_it(
     monkeypatch.setattr("pulumi.runtime.is_dry_run", lambda: False)
     monkeypatch.setattr("pulumi.log.info", print)
     monkeypatch.setattr("pulumi.log.warn", warnings.append)
-    monkeypatch.setenv(mode.DANGERS_SHOWN, shown)
+    monkeypatch.setenv(operation.DANGERS_SHOWN, shown)
     announce(plan)
     assert sum(texts(plan)[0] in warning for warning in warnings) == count

@@ -15,7 +15,7 @@ from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.history import KEPT, History, Revision
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release
 
 

@@ -22,7 +22,7 @@ from honeydue.release.release import Release
 class Plan:
     """What one Pulumi run will do: whether it deploys, backs up, migrates and verifies.
 
-    config/mode.py describes the options, such as `no_backup`.
+    config/operation.py describes the options, such as `no_backup`.
     """
 
     history: History

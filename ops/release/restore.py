@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import Final
 
 from honeydue import commands
-from honeydue.config import mode
+from honeydue.config import operation
 from honeydue.errors import OpsError
-from honeydue.release.dangers import dangers
 from honeydue.release.history import Revision
-from honeydue.release.plan import Plan
-from honeydue.release.rollback import plan_rollback
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import plan_rollback
 from ops.cluster.consent import Live
 from ops.pulumi.engine import variables
 from ops.pulumi.stack import Stack
@@ -25,7 +25,7 @@ _HETZNER: Final = "**hcloud:index/**"
 def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = False) -> Plan:
     """Plan a rollback to the revision `target`. Raises OpsError if it cannot be restored."""
     plan = plan_rollback(stack.name, live.history, target, code_only=code_only)
-    return replace(plan, drifts=live.drifts, no_verify=mode.is_set(mode.NO_VERIFY))
+    return replace(plan, drifts=live.drifts, no_verify=operation.is_set(operation.NO_VERIFY))
 
 
 def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
@@ -35,10 +35,10 @@ def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
     """
     assert plan.rollback_to
     options = {
-        mode.COMMAND: str(plan.command),
-        mode.ROLLBACK: str(plan.rollback_to.number),
-        mode.NO_VERIFY: str(plan.no_verify),
-        mode.CODE_ONLY: str(plan.code_only),
+        operation.COMMAND: str(plan.command),
+        operation.ROLLBACK: str(plan.rollback_to.number),
+        operation.NO_VERIFY: str(plan.no_verify),
+        operation.CODE_ONLY: str(plan.code_only),
     }
     with stack.draft(empty=True) as draft, variables(**options):
         run_up(draft, f"roll back to {plan.rollback_to}", clock, exclude=[_HETZNER])

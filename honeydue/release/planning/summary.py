@@ -13,8 +13,8 @@ from honeydue.config.changes import RELEASE
 from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
 from honeydue.config.settings import Settings
 from honeydue.release.history import Revision
-from honeydue.release.plan import Plan
-from honeydue.release.rollback import later_schema_changes
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import later_schema_changes
 
 Line = tuple[str, str]
 """One line of the summary of planned changes: a label, such as `backup`, and its text."""

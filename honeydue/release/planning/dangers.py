@@ -10,7 +10,7 @@ from honeydue.config import changes
 from honeydue.config.alerts import is_configured
 from honeydue.config.changes import DIRECT_HOST, SERVICES
 from honeydue.release.history import Revision
-from honeydue.release.plan import Plan
+from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release, longest_prefix
 
 
