@@ -34,7 +34,7 @@ class Shell:
         return Shell(os.environ.get(STACK, ""), os.environ.get(DIRECTORY, ""))
 
     def command(self, tool: str, arguments: str) -> str:
-        """Return the command line for `ops`, `pulumi` or `make`."""
+        """Return the command line for `ops`, `pulumi`, `git` or `make`."""
         words = [f"PULUMI_STACK={self.stack}", tool] if self.stack else [tool]
         if self.directory and tool != "ops":  # `ops` finds the project by itself.
             words += ["-C", shlex.quote(self.directory)]
@@ -47,6 +47,10 @@ def ops(arguments: str) -> str:
 
 def pulumi(arguments: str) -> str:
     return Shell.current().command("pulumi", arguments)
+
+
+def git(arguments: str) -> str:
+    return Shell(directory=Shell.current().directory).command("git", arguments)
 
 
 def make(arguments: str) -> str:

@@ -2,21 +2,31 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import ClassVar, Final, Literal
 
 from pulumi import RunError
 
 FIX: Final = "\n  fix: "
 """Separates a problem from its fix in an error message."""
 
+Cause = Literal["release", "platform", "interruption", "unknown"]
+"""Why a run failed. `release` means that its code or settings do not work."""
+
 
 class OpsError(RunError):
     """An error with a description (`what`) and a remedy (`fix`). Neither may contain a secret."""
 
+    cause: ClassVar[Cause] = "unknown"
+    service = ""
+    """The service that failed, if the error is about one."""
+
     def __init__(self, what: str, fix: str = "") -> None:
-        super().__init__(what + FIX + fix if fix else what)
+        super().__init__(what)
         self.what = what
         self.fix = fix
+
+    def __str__(self) -> str:
+        return self.what + FIX + self.fix if self.fix else self.what
 
     @staticmethod
     def split(message: str) -> tuple[str, str]:
@@ -28,11 +38,27 @@ class OpsError(RunError):
         return what, fix
 
 
-class UnreachableError(OpsError):
+class ReleaseError(OpsError):
+    """The code or the settings being applied do not work. For example, a new pod crashes."""
+
+    cause = "release"
+
+    def __init__(self, what: str, fix: str = "", *, service: str = "") -> None:
+        super().__init__(what, fix)
+        self.service = service
+
+
+class PlatformError(OpsError):
+    """Something other than the release has failed, so the same run may succeed later."""
+
+    cause = "platform"
+
+
+class UnreachableError(PlatformError):
     """A vendor API or the cluster returned no usable response, even after retries."""
 
 
-class RefusedError(OpsError):
+class RefusedError(PlatformError):
     """An API rejected a request. `code` is its error code (`forbidden`) or the HTTP status."""
 
     def __init__(self, what: str, fix: str, code: str) -> None:
@@ -40,5 +66,5 @@ class RefusedError(OpsError):
         self.code = code
 
 
-class NodeError(OpsError):
+class NodeError(PlatformError):
     """An operation on a node failed, or is currently unsafe."""

@@ -279,7 +279,8 @@ def _last_exit(status: Json) -> Json:
 class Problem(NamedTuple):
     """A violated health rule. Its text never contains a secret or a log line.
 
-    `urgent` means that users are affected now.
+    `urgent` means that users are affected now. `change` has the settings that the fix sets before
+    it deploys the stack file, by path.
     """
 
     about: str
@@ -287,6 +288,7 @@ class Problem(NamedTuple):
     cause: str
     fix: str
     urgent: bool = False
+    change: Mapping[str, str] | None = None
 
 
 def has_condition(item: Json, kind: str) -> bool:
@@ -396,12 +398,15 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
     used = (int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])) / (limit or math.inf)
     size = f"{2 * limit // 2**20}Mi"
     configure = commands.pulumi(f"config set --path honeydue:redis.memory {size}")
-    grow = f"{configure} && {commands.pulumi('up')}"
+    grow = f"{configure} && {commands.ops('deploy --settings-only')}"
+    change = {"honeydue:redis.memory": size}
     rejections = info.get("errorstat_OOM")
     # Client buffers count too, so a full Redis hovers just below its limit.
     is_full = info["maxmemory_policy"] == "noeviction" and used >= (0.98 if rejections else 1)
     if is_full or rejections not in (None, earlier.get("errorstat_OOM")):
-        yield Problem("Redis", "rejects writes", "its memory is full", grow, urgent=True)
+        yield Problem(
+            "Redis", "rejects writes", "its memory is full", grow, urgent=True, change=change
+        )
     elif info["aof_last_write_status"] != "ok":
         fix = f"{KUBECTL} rollout restart deployment/redis"
         yield Problem("Redis", "rejects writes", "it cannot write to its disk", fix, urgent=True)

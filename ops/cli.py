@@ -25,7 +25,7 @@ COMMANDS: Final = {
     "run": "Run a one-off command with a service's image and secrets.",
     "database": "Open psql, or list, create, verify and restore database backups.",
     "nodes": "List, upgrade, restart or replace nodes, one at a time.",
-    "repair": "Revert drift, and recover from an interrupted or failed command.",
+    "repair": "Revert manual changes, and restore the release that should run.",
     "rebuild": "Restore the stack after losing servers, keys or the Pulumi state.",
     "allow-ip": "Allow an IP address to reach the Kubernetes API server.",
     "init": "Set up a new stack, from scratch or from an existing cluster.",
@@ -42,7 +42,7 @@ Exit codes:
   2    invalid command-line usage
   3    the deploy failed, and was rolled back
   4    failed after changes began, so production may be broken
-  5    the deploy or rollback was applied, but a URL is still failing
+  5    the deploy, rollback or repair was applied, but a URL is still failing
   130  interrupted by Ctrl-C, SIGTERM or SIGHUP
   any  run and database psql pass on the exit code of the command in the pod"""
 

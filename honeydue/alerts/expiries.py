@@ -23,7 +23,7 @@ def expiries(
     `kubeconfigs` maps each person to their kubeconfig. Each result includes a renewal command,
     which `shell` formats for the operator's stack and project directory.
     """
-    up = shell.command("pulumi", "up")
+    up = shell.command("ops", "deploy --settings-only")
     configure = shell.command("pulumi", "config set --path")
     update = f"curl -o honeydue/cloudflare/origin_pull_ca.pem {ORIGIN_PULL_CA_URL} && {up}"
     yield Expiry("Cloudflare's origin pull CA", _expiry_date(ORIGIN_PULL_CA.encode()), update)

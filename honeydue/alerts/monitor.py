@@ -143,7 +143,7 @@ class Monitor:
             crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
             if name not in deployments:
                 yield Problem(
-                    name, "unavailable", "it was deleted", commands.ops("repair"), urgent=True
+                    name, "unavailable", "it was deleted", commands.ops("status"), urgent=True
                 )
             elif crashing:
                 yield _service_problem(
@@ -202,9 +202,8 @@ class Monitor:
 
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:
-    rollback, logs = commands.ops("rollback"), commands.ops(f"logs {service}")
-    fix = f"if this began with a deploy: {rollback}; otherwise: {logs}"
-    return Problem(about or service, symptom, cause, fix, urgent=True)
+    """Report a failing service. The fix depends on the history, which only `ops` can read."""
+    return Problem(about or service, symptom, cause, commands.ops("status"), urgent=True)
 
 
 def _is_in_maintenance(name: str, node: Json | None, plan: Json, now: datetime) -> bool:

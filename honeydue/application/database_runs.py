@@ -145,7 +145,7 @@ def _fix_for(log: str) -> str:
         ),
         "server version mismatch": (
             f"update the PostgreSQL client image: {commands.make('update')}, then: "
-            f"{commands.pulumi('up')}"
+            f"{commands.ops('deploy --settings-only')}"
         ),
         "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
         "already exists": "choose another name, or use that database if an earlier run restored it",

@@ -20,7 +20,7 @@ from honeydue.clients.objects import annotation, filled, is_true, label, metadat
 from honeydue.clients.waiting import Report
 from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, ReleaseError
 
 KEPT_SECONDS: Final = 7 * 24 * 3600
 """How long Kubernetes keeps a finished Job with its log."""
@@ -65,7 +65,7 @@ def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
         ]
         if progress.has_failed:
             what = f"{title} {jobs.outcome(progress.pods, mask)}, and the rollout was stopped"
-            raise OpsError("\n  | ".join([what, *log]), job_runs.RETRY_ADVICE)
+            raise ReleaseError("\n  | ".join([what, *log]), job_runs.RETRY_ADVICE)
         if progress.seconds > PRE_DEPLOY_SECONDS:
             raise OpsError(
                 f"{title} is still running. {hint}",

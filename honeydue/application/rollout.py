@@ -19,7 +19,7 @@ from lightkube.resources.core_v1 import Event, Node, Pod
 from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Finding, Objects, diagnose, short
+from honeydue.clients.diagnosis import Finding, Kind, Objects, diagnose, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
@@ -38,7 +38,7 @@ from honeydue.clients.objects import (
 from honeydue.clients.waiting import Report
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
-from honeydue.errors import OpsError, UnreachableError
+from honeydue.errors import OpsError, PlatformError, ReleaseError, UnreachableError
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation that holds the hash of a workload's declared spec."""
@@ -127,13 +127,13 @@ def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
         with suppress(UnreachableError):
             live = cluster.find(Deployment, name)
             if not live:
-                raise OpsError(f"{name} was deleted during its rollout", commands.pulumi("up"))
+                raise OpsError(f"{name} was deleted during its rollout")
             if live.status and live.status.observedGeneration == metadata(live).generation:
                 return live
         if waited > DIAGNOSIS_SECONDS:
             report(f"{name}: waiting for Kubernetes")
         time.sleep(POLL_SECONDS)
-    raise OpsError(f"timed out waiting for the rollout status of {name}", commands.ops("status"))
+    raise UnreachableError(f"timed out waiting for the rollout status of {name}")
 
 
 def start_all_pods(cluster: Cluster, live: Deployment) -> None:
@@ -315,9 +315,9 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     log = last_log_lines(cluster, problem.pods[0], mask) if problem.pods else ()
     lines = [what, f"cause: {problem.symptom}: {problem.cause}"]
     lines += [f"| {line}" for line in log or [mask(problem.message)] if line]
-    if not problem.blames_release:
-        lines.append(f"to continue: {problem.fix}")
-    return OpsError("\n  ".join(lines))
+    if problem.kind is Kind.RELEASE:
+        return ReleaseError("\n  ".join(lines), service=problem.service)
+    return OpsError("\n  ".join(lines), problem.fix)
 
 
 def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
@@ -332,7 +332,7 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
         return
     for pod in cluster.all(Pod, labels={NAME: name}):
         if (node := node_of(pod)) in lost:
-            raise OpsError(
+            raise PlatformError(
                 f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
                 f"{commands.ops('status')}\n"
                 "       To unblock it now (only if that server is powered off or deleted): "

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
 from lightkube.models.core_v1 import ContainerState, ContainerStateWaiting, ContainerStatus
@@ -36,6 +37,7 @@ from honeydue.clients.objects import (
     state_of,
     status_of,
 )
+from honeydue.config.changes import Change
 from honeydue.config.services import RUN
 
 _USUAL_START: Final = 60  # seconds
@@ -58,6 +60,34 @@ class Objects:
     jobs: Sequence[Job] = ()
 
 
+class Kind(IntEnum):
+    """What a finding is about, in causal order: each kind can explain those after it.
+
+    release/planning/next_steps.py chooses the fix for the kinds that have none of their own.
+    """
+
+    ACCESS = auto()
+    """This machine cannot reach Pulumi's backend or the cluster."""
+    STATE = auto()
+    SERVER = auto()
+    """A server is lost or powered off, or the cluster is incomplete. It has no fix of its own."""
+    NODE = auto()
+    DEPENDENCY = auto()
+    """The rank of a POD or RELEASE finding about a service that others call."""
+    UNFINISHED = auto()
+    """A run has failed or was interrupted. It has no fix of its own."""
+    DRIFT = auto()
+    """Production differs from Pulumi's state. It has no fix of its own."""
+    POD = auto()
+    """The platform cannot run a service, for example because its image cannot be pulled."""
+    RELEASE = auto()
+    """A service's own code or settings fail. It has no fix of its own."""
+    ROUTE = auto()
+    """A public URL reaches no pod. It has no fix of its own."""
+    OTHER = auto()
+    """A problem that neither explains another, nor is explained by one."""
+
+
 @dataclass(frozen=True)
 class Finding:
     """One problem with a service, node or URL.
@@ -75,15 +105,16 @@ class Finding:
     critical: bool = True
     permanent: bool = False
     unknown: bool = False  # the check itself could not run
-    blames_release: bool = False  # the release is the likely cause, so `fix` is a rollback
-    unfinished_run: bool = False  # a deploy, a rollback or a Pulumi update did not finish
+    kind: Kind = Kind.OTHER
+    service: str = ""  # the affected service, for the kinds POD and RELEASE
+    change: Change | None = None  # if the fix deploys the stack file: what it is known to set first
     pods: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
 
     @staticmethod
     def of(problem: health.Problem) -> Finding:
-        about, symptom, cause, fix, urgent = problem
-        return Finding(about, symptom, "", cause, fix, critical=urgent)
+        about, symptom, cause, fix, urgent, change = problem
+        return Finding(about, symptom, "", cause, fix, critical=urgent, change=change)
 
     @property
     def title(self) -> str:
@@ -101,20 +132,18 @@ class Fact(NamedTuple):
 class Explanation(NamedTuple):
     """The likely cause and the fix for Kubernetes error messages that match `pattern`.
 
-    If `fix` is empty, the operator is advised to roll back.
+    Without a `fix`, `kind` says what is to blame.
     """
 
     pattern: str
     cause: str
     fix: str = ""
     permanent: bool = False
+    kind: Kind = Kind.RELEASE
+    change: Change | None = None
 
 
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
-
-
-def rebuild_images_command() -> str:
-    return commands.pulumi("up --replace '**Command::release*'")
 
 
 def _pull_rules(node: str) -> Sequence[Explanation]:
@@ -126,8 +155,9 @@ def _pull_rules(node: str) -> Sequence[Explanation]:
         Explanation(
             r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
             "the registry rejected the nodes' credentials: the token is invalid or has expired",
-            f"{set_token} && {commands.pulumi('up')}",
+            f"{set_token} && {commands.ops('deploy --settings-only')}",
             permanent=True,
+            change={},
         ),
         Explanation(
             r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
@@ -138,7 +168,7 @@ def _pull_rules(node: str) -> Sequence[Explanation]:
         Explanation(
             "not found|NotFound|manifest unknown|does not exist|name unknown",
             "the image is not in the registry",
-            rebuild_images_command(),
+            commands.ops("rebuild"),
             permanent=True,
         ),
     )
@@ -149,8 +179,8 @@ def _start_rules() -> Sequence[Explanation]:
         Explanation(
             r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
             "a Secret or ConfigMap that the pod needs is missing",
-            commands.ops("repair"),
             permanent=True,
+            kind=Kind.DRIFT,
         ),
         Explanation(
             r"root|executable file not found|no such file|permission denied|exec format error",
@@ -177,7 +207,7 @@ def _create_rules() -> Sequence[Explanation]:
         Explanation(
             "honeydue-images-",
             "the cluster admits only images from honeydue:services that are pinned by digest",
-            f"release with {commands.ops('deploy')}",
+            kind=Kind.DRIFT,
         ),
         Explanation(
             "violates PodSecurity",
@@ -322,7 +352,8 @@ class _Pod:
         """
         describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, message))
-        return self._finding(symptom, message, rule.cause, rule.fix, permanent=rule.permanent)
+        finding = self._finding(symptom, message, rule.cause, rule.fix, kind=rule.kind)
+        return replace(finding, permanent=rule.permanent, change=rule.change)
 
     def _finding(
         self,
@@ -333,16 +364,15 @@ class _Pod:
         *,
         critical: bool = True,
         permanent: bool = False,
+        kind: Kind = Kind.RELEASE,
     ) -> Finding:
-        """Create a finding for this pod. Without a `fix`, a rollback is advised."""
+        """Create a finding for this pod. `kind` applies only if there is no `fix`."""
         name = name_of(self.pod)
         service = label(self.pod) or name
         if not in_app_namespace(self.pod):  # Releases do not change K3s's system pods.
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
-        finding = Finding(
-            service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)
-        )
-        return _default_to_rollback(finding)
+        finding = Finding(service, symptom, short(message), cause, fix, critical, permanent)
+        return replace(finding, kind=Kind.POD if fix else kind, service=service, pods=(name,))
 
     def _event(self, reason: str, containing: str = "") -> str:
         """Return the message of the pod's newest matching event, or ""."""
@@ -354,13 +384,6 @@ class _Pod:
         return ""
 
 
-def _default_to_rollback(finding: Finding) -> Finding:
-    """Advise a rollback if the finding has no more specific fix."""
-    if finding.fix:
-        return finding
-    return replace(finding, fix=commands.ops("rollback"), blames_release=True)
-
-
 def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     failure = condition(replicaset, "ReplicaFailure")
     if not failure or failure.status != "True" or filled(replicaset.spec).replicas == 0:
@@ -369,10 +392,8 @@ def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     otherwise = Explanation("", "Kubernetes rejected its pods")
     rule = next(rule for rule in (*_create_rules(), otherwise) if re.search(rule.pattern, message))
     service = label(replicaset) or name_of(replicaset)
-    finding = Finding(
-        service, "FailedCreate", short(message), rule.cause, rule.fix, permanent=rule.permanent
-    )
-    return _default_to_rollback(finding)
+    finding = Finding(service, "FailedCreate", short(message), rule.cause, "")
+    return replace(finding, permanent=rule.permanent, kind=rule.kind, service=service)
 
 
 def is_in_canary(deployment: Deployment) -> bool:
@@ -389,9 +410,10 @@ def _deployment(deployment: Deployment) -> Finding | None:
     name = name_of(deployment)
     if is_in_canary(deployment):
         cause = "an unverified canary pod is serving traffic. If a deploy is running, wait for it"
-        return _default_to_rollback(Finding(name, "paused for a canary", "", cause, ""))
+        return Finding(name, "paused for a canary", "", cause, "", kind=Kind.UNFINISHED)
     cause = "its rollout is paused, so new releases will not be rolled out"
-    return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
+    fix = f"{_KUBECTL} rollout resume deploy/{name}"
+    return Finding(name, "paused", "", cause, fix, kind=Kind.POD, service=name)
 
 
 _REPEATED: Final = re.compile(

@@ -45,6 +45,11 @@ def short_name(path: str) -> str:
     return path.removeprefix("honeydue:")
 
 
+def is_commit(path: str) -> bool:
+    """Return True if this setting is the commit of the application, or of another repository."""
+    return bool(re.fullmatch(rf"{RELEASE}|{SERVICES}\.[^.]+\.build\.commit", path))
+
+
 def applied(config: Config, change: Change) -> dict[str, Any]:
     """Return a copy of the stack config with `change` applied.
 

@@ -1,21 +1,20 @@
-"""Options for a single Pulumi update, such as skipping the database backup.
+"""The operation that a Pulumi run performs: a deploy or a restore.
 
-They are environment variables because `pulumi up` cannot pass flags to the program.
+`pulumi up` cannot pass arguments to the program, so `ops` passes the operation in one environment
+variable. Without it, the program deploys the stack file.
 """
 
 from __future__ import annotations
 
 import os
-from typing import Final
+from typing import ClassVar, Final, Literal
 
-COMMAND: Final = "HONEYDUE_COMMAND"
-"""The action that is recorded in the revision, such as `repair` or `rebuild`."""
-ROLLBACK: Final = "HONEYDUE_ROLLBACK"
-"""The revision to roll back to. The program then queries no vendor API and builds nothing."""
-CODE_ONLY: Final = "HONEYDUE_CODE_ONLY"
-"""Roll back only the images, and keep the current settings."""
-DANGERS_SHOWN: Final = "HONEYDUE_DANGERS_SHOWN"
-"""Set by `ops` when it prints the DANGER lines itself, so that the program does not repeat them."""
+from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
+
+from honeydue.errors import OpsError
+
+OPERATION: Final = "HONEYDUE_OPERATION"
+"""The deploy or restore that `ops` has asked the program to run, as JSON."""
 NO_BACKUP: Final = "HONEYDUE_NO_BACKUP"
 """Skip the database backup that precedes a release."""
 NO_MIGRATION: Final = "HONEYDUE_NO_MIGRATION"
@@ -25,14 +24,80 @@ NO_VERIFY: Final = "HONEYDUE_NO_VERIFY"
 IGNORE_LOCK: Final = "HONEYDUE_IGNORE_LOCK"
 """Ignore the lock that an `ops` command holds. Use it only if that command was killed."""
 
+RestoreAction = Literal["rollback", "auto-rollback", "repair", "rebuild"]
 
-def is_set(option: str) -> bool:
-    return os.environ.get(option, "").lower() not in ("", "0", "false", "no")
+
+class Deploy(BaseModel):
+    """Applies the release in the stack file."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    action: Literal["deploy", "rebuild"] = "deploy"
+    no_backup: bool = False
+    no_migration: bool = False
+    no_verify: bool = False
+
+
+class Restore(BaseModel):
+    """Applies a release from the history. It never takes a backup or runs a migration."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    action: RestoreAction
+    revision: int
+    settings_from: int | None = None
+    """With `--code-only`: the revision whose settings are combined with `revision`'s images."""
+    no_verify: bool = False
+    no_backup: ClassVar[bool] = True
+    no_migration: ClassVar[bool] = True
+
+    @property
+    def settings_revision(self) -> int:
+        return self.settings_from or self.revision
+
+    @property
+    def is_rollback(self) -> bool:
+        """True if the infrastructure settings also come from the history, not from the file.
+
+        The program then queries no vendor API and builds nothing.
+        """
+        return self.action in ("rollback", "auto-rollback")
+
+
+Operation = Deploy | Restore
+
+
+def is_set(variable: str) -> bool:
+    return os.environ.get(variable, "").lower() not in ("", "0", "false", "no")
+
+
+def with_skips(operation: Operation) -> Operation:
+    """Return the operation without the steps that the `HONEYDUE_NO_*` variables skip."""
+    variables = {"no_backup": NO_BACKUP, "no_migration": NO_MIGRATION, "no_verify": NO_VERIFY}
+    own = variables.keys() & type(operation).model_fields.keys()
+    return operation.model_copy(update={name: True for name in own if is_set(variables[name])})
+
+
+def is_from_ops() -> bool:
+    """Return True if `ops` started this run. It then prints the dangers and the next steps."""
+    return bool(os.environ.get(OPERATION))
+
+
+def current() -> Operation:
+    """Return the operation of this Pulumi run. Raises OpsError."""
+    if not is_from_ops():
+        return with_skips(Deploy())
+    try:
+        return TypeAdapter[Operation](Operation).validate_json(os.environ[OPERATION])
+    except ValidationError:
+        what = f"the environment variable {OPERATION} is reserved for `ops`"
+        raise OpsError(what, f"unset {OPERATION}") from None
 
 
 def is_rollback() -> bool:
-    return is_set(ROLLBACK)
+    operation = current()
+    return isinstance(operation, Restore) and operation.is_rollback
 
 
 def is_rebuild() -> bool:
-    return os.environ.get(COMMAND) == "rebuild"
+    return current().action == "rebuild"

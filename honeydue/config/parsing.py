@@ -39,9 +39,7 @@ def parse(
     encrypted, to detect plaintext ones. `spelled` has each value exactly as typed, to detect
     numbers that YAML changes (010 becomes 8).
     """
-    given: dict[str, Any] = {
-        _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
-    }
+    given = {_short(key): value for key, value in decoded(config).items()}
     declared, service_errors = read_services(stack, given)
     errors = [*encryption_errors(written or {}), *_misparsed_numbers(spelled or {}, given)]
     errors += [
@@ -52,6 +50,11 @@ def parse(
     if errors or not settings:
         raise _report(stack, errors)
     return settings
+
+
+def decoded(config: Mapping[str, object]) -> dict[str, Any]:
+    """Return the config that Pulumi has passed to the program as plain data."""
+    return {key: _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"}
 
 
 def _report(stack: str, errors: Iterable[Error]) -> SettingsError:

@@ -55,6 +55,11 @@ class Checkout:
             f"{distance} than {old}: {sanitize(self._git('log', '-1', '--format=%s', new) or '')}"
         )
 
+    def is_ancestor(self, commit: str, of: str) -> bool | None:
+        """Return True if `commit` is an ancestor of `of`, or None if git does not have both."""
+        missing = self._git("rev-list", "-1", f"{of}..{commit}")
+        return None if missing is None else not missing
+
     def head_after(self, commit: str) -> str:
         """Return the short hash of HEAD if HEAD is ahead of `commit`, otherwise ""."""
         is_ahead = self.folder.is_dir() and self._git("rev-list", "-1", f"{commit}..HEAD")

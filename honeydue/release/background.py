@@ -15,6 +15,7 @@ from honeydue.application.rollout import After, Done
 from honeydue.clients.pulumi_internals import value_of
 from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError
+from honeydue.release.history import Phase
 
 Result = TypeVar("Result")
 
@@ -22,16 +23,16 @@ Result = TypeVar("Result")
 class Background:
     """Runs release steps concurrently with Pulumi's resource operations.
 
-    `on_failure` is called once, with the first error, and returns the error to report.
+    `on_failure` is called once, with the first error and its phase. It returns what to report.
     """
 
-    def __init__(self, on_failure: Callable[[OpsError], Awaitable[OpsError]]) -> None:
+    def __init__(self, on_failure: Callable[[OpsError, Phase], Awaitable[OpsError]]) -> None:
         self._on_failure = on_failure
         self._failure: asyncio.Future[OpsError] | None = None
         self._steps: list[asyncio.Future[None]] = []
 
     def add(
-        self, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
+        self, phase: Phase, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
     ) -> pulumi.Input[Result]:
         """Start a deploy step, such as a database backup, in the background.
 
@@ -42,27 +43,27 @@ class Background:
         if pulumi.runtime.is_dry_run():
             step.close()
             return result
-        self._steps.append(asyncio.ensure_future(self._guarded(step)))
+        self._steps.append(asyncio.ensure_future(self._guarded(phase, step)))
         finished: pulumi.Output[None] = pulumi.Output.from_input(self._steps[-1])
         return finished.apply(lambda _: result)
 
-    def add_blocking(self, work: Callable[[Report], None], after: After) -> Done:
+    def add_blocking(self, phase: Phase, work: Callable[[Report], None], after: After) -> Done:
         """Run `work` in a thread, as a release step, once the `after` resources are ready."""
 
         async def step() -> None:
             await value_of([*after])
             await self.run(work)
 
-        return self.add(step(), after[-1])
+        return self.add(phase, step(), after[-1])
 
     def scheduled(self) -> list[asyncio.Future[None]]:
         return list(self._steps)
 
-    async def _guarded(self, step: Awaitable[None]) -> None:
+    async def _guarded(self, phase: Phase, step: Awaitable[None]) -> None:
         try:
             await step
         except OpsError as error:
-            self._failure = self._failure or asyncio.ensure_future(self._on_failure(error))
+            self._failure = self._failure or asyncio.ensure_future(self._on_failure(error, phase))
         if self._failure:
             raise await self._failure
 

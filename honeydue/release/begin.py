@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import cast, get_args
+from typing import Final
 
 import pulumi
 import yaml
@@ -21,11 +21,12 @@ from honeydue.clients.objects import filled, name_of
 from honeydue.clients.pulumi_internals import all_config
 from honeydue.config import alerts, checks, operation, overrides, parsing, services, stacks
 from honeydue.config.messages import SettingsError, explain, fields
+from honeydue.config.operation import Restore
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release import drift, revert, store
-from honeydue.release.history import Action, History
+from honeydue.release.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
@@ -38,41 +39,77 @@ class Inspection:
 
     drifts: Sequence[drift.Drift] = ()
     unavailable: Collection[str] = ()
-    """In a rollback, the Deployments without an available pod."""
+    """The Deployments without an available pod."""
     generations: revert.Generations = field(default_factory=dict)
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
+    @staticmethod
+    def of(cluster: Cluster, resources: list[state.Entry], expected: drift.Expected) -> Inspection:
+        """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
+        generations = revert.generations(cluster)
+        deployments = cluster.all(Deployment)
+        down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
+        return Inspection(drift.compare(cluster, resources, expected), down, generations)
+
+
+_known: Final[list[Inspection]] = []
+
+
+@contextmanager
+def reusing(inspection: Inspection) -> Iterator[None]:
+    """Make runs of the program in this process use an inspection that `ops` has already made.
+
+    They then revert exactly the drift that the operator has seen.
+    """
+    _known.append(inspection)
+    try:
+        yield
+    finally:
+        _known.pop()
+
 
 def read_plan() -> Plan:
-    """Return the plan of what this Pulumi run will deploy.
-
-    The settings come from the stack's config file. In a rollback, they come from the release
-    history instead.
-    """
-    _name_the_stack_in_advice(pulumi.get_stack())
-    overrides.refuse_for_a_real_stack(pulumi.get_stack())
-    command = cast("Action | None", os.environ.get(operation.COMMAND) or None)
-    if command not in (None, *get_args(Action)):
-        raise OpsError(
-            f"the environment variable {operation.COMMAND} is reserved for `ops`",
-            f"unset {operation.COMMAND}",
-        )
-    no_verify = operation.is_set(operation.NO_VERIFY)
+    """Return the plan of this Pulumi run, which deploys the stack file or restores a release."""
+    stack = pulumi.get_stack()
+    _name_the_stack_in_advice(stack)
+    overrides.refuse_for_a_real_stack(stack)
+    wanted = operation.current()
     history = _read_history()  # First, because a stack that is too old also has invalid settings.
-    if operation.is_rollback():
-        target = restore.choose_target(history, os.environ[operation.ROLLBACK])
-        code_only = operation.is_set(operation.CODE_ONLY)
-        plan = restore.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
-        return replace(plan, command=command or plan.command, no_verify=no_verify)
-    return Plan(
-        settings=load_settings(),
-        history=history,
-        command=command,
-        no_verify=no_verify,
-        no_backup=operation.is_set(operation.NO_BACKUP),
-        no_migration=operation.is_set(operation.NO_MIGRATION),
-    )
+    if isinstance(wanted, Restore):
+        plan = restore.plan(stack, history, wanted, parsing.decoded(all_config()))
+    else:
+        plan = Plan(history, load_settings(), wanted)
+    return in_clone(plan, Path.cwd())
+
+
+def in_clone(plan: Plan, project: Path) -> Plan:
+    """Add to a plan what depends on where it runs: the clone, and the age of its commits."""
+    intended = None if plan.target else restore.intended_release(plan.history)
+    running = intended.commits if intended else {}
+    pairs = {
+        (commit, running[name]): plan.settings.services[name]
+        for name, commit in plan.release.commits.items()
+        if running.get(name, commit) != commit
+    }
+    older = [
+        commit
+        for (commit, other), service in pairs.items()
+        if _is_older(Checkout(project, plan.settings.config, service), plan.history, commit, other)
+    ]
+    return replace(plan, origin=Origin.of(project), older_commits=older)
+
+
+def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> bool:
+    """Return True if `commit` is an ancestor of `other`.
+
+    A stale checkout does not have `other`. The order of their first deploys decides then.
+    """
+    if (is_ancestor := checkout.is_ancestor(commit, other)) is not None:
+        return is_ancestor
+    succeeded = (one for one in history.revisions if one.has_succeeded)
+    deployed = [name for one in succeeded for name in one.commits.values()]
+    return commit in deployed[: deployed.index(other)] if other in deployed else False
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
@@ -134,12 +171,12 @@ def announce(plan: Plan) -> None:
     """Print the planned changes. Warn about risky ones, and about drift that will remain."""
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
-        lines += _checkouts(plan)
+        lines += [] if plan.target else _checkouts(plan)
         for one in alerts.unconfigured_warnings(plan.settings.config):
             pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
-    for danger in () if operation.is_set(operation.DANGERS_SHOWN) else dangers(plan):
-        pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())
+    for text, step in () if operation.is_from_ops() else dangers(plan):
+        pulumi.log.warn(f"DANGER: {text}\n  {step or ''}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
         is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live
         condition = "" if is_frozen else ", unless your settings also change that object"
@@ -175,7 +212,7 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
     return lines
 
 
-def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
+def inspect_cluster(expected: drift.Expected) -> Inspection:
     """Compare the live cluster with Pulumi's state to find drift.
 
     Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
@@ -184,10 +221,9 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
         return Inspection()
     try:
         _respect_lock(cluster)
-        generations = revert.generations(cluster) if plan.reverts_drift else {}
-        deployments = cluster.all(Deployment) if plan.rollback_to else []
-        down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
-        return Inspection(drift.compare(cluster, state.objects(), expected), down, generations)
+        if _known and expected is drift.unmodified:  # Only the program knows what a move expects.
+            return _known[-1]
+        return Inspection.of(cluster, state.objects(), expected)
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the Pulumi state: {error.what}\n"

@@ -14,7 +14,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.local_files import save_file
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import container_statuses, created, is_true, label, name_of, node_of
-from honeydue.errors import OpsError
+from honeydue.errors import ReleaseError
 
 LOG_LINES: Final = 2000
 """The number of log lines to save per container."""
@@ -24,7 +24,7 @@ PODS: Final = 5
 
 def explain(
     cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[health.Request] = ()
-) -> OpsError:
+) -> ReleaseError:
     """Return an error that adds diagnostic details to the message `what`.
 
     The details are the URL paths of the failed `requests`, and the last log lines of the first pod.
@@ -38,7 +38,7 @@ def explain(
     lines += [
         f"| {line}" for pod in pods[:1] for line in last_log_lines(cluster, name_of(pod), mask, 5)
     ]
-    return OpsError("\n  ".join(lines))
+    return ReleaseError("\n  ".join(lines), service=label(pods[0]) if pods else "")
 
 
 def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> Path | None:

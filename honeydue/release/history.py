@@ -6,16 +6,20 @@ This is plain data. store.py keeps it in Pulumi's state.
 from __future__ import annotations
 
 import getpass
+import os
 import socket
 from collections.abc import Collection, Iterable
 from datetime import UTC, datetime
-from typing import Any, Final, Literal
+from pathlib import Path
+from typing import Any, Final, Literal, NamedTuple
 
-from pydantic import Field
+from pydantic import ConfigDict, Field
 
 from honeydue.config import sides
+from honeydue.config.changes import Change
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
+from honeydue.errors import Cause
 from honeydue.health import Counts
 from honeydue.release.release import Release, Stored
 
@@ -26,6 +30,7 @@ Action = Literal[
     "deploy", "rollback", "auto-rollback", "rebuild", "repair", "infrastructure", "targeted"
 ]
 Status = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
+Phase = Literal["infrastructure", "backup", "migration", "rollout", "verification"]
 
 
 class Revision(Stored):
@@ -34,9 +39,13 @@ class Revision(Stored):
     It contains no secrets. docs/audit.md describes each field.
     """
 
+    model_config = ConfigDict(extra="allow")  # The audit keeps fields that older versions wrote.
+
     number: int
     time: str
     user: str
+    directory: str = ""
+    """The clone whose stack file was deployed. Empty if the run did not deploy the whole file."""
     action: Action
     status: Status
     changed: tuple[str, ...] = ()
@@ -50,6 +59,7 @@ class Revision(Stored):
     images: dict[str, str] = Field(default_factory=dict)
     database: str = ""
     rollback_to: int | None = None
+    """The revision whose release a rollback, repair or rebuild restores."""
     code_only: bool = False
     reverted: tuple[str, ...] = ()
     failing_before: tuple[str, ...] = ()
@@ -60,9 +70,10 @@ class Revision(Stored):
     verification: str = ""
     went_live: bool = False
     """True if this deploy did not succeed, but at least one service finished its rollout."""
-    interrupted: bool = False
-    """True if this revision was still pending when the next one began."""
-    resources: tuple[str, ...] = ()
+    phase: Phase | None = None
+    """Where the run failed. If it was interrupted: the last phase that it recorded."""
+    cause: Cause | None = None
+    failed_service: str = ""
     failing_urls: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 
@@ -74,12 +85,22 @@ class Revision(Stored):
         return f"revision {self.number}" + (f" ({self.commit})" if self.commit else "")
 
 
-def signature() -> dict[str, Any]:
-    """Return the `time` (ISO 8601, UTC) and the `user` of a revision that starts now."""
-    return {
-        "time": datetime.now(UTC).isoformat(timespec="seconds"),
-        "user": f"{getpass.getuser()}@{socket.gethostname()}",
-    }
+class Origin(NamedTuple):
+    """The clone of this repository that a command runs in."""
+
+    user: str = ""
+    directory: str = ""
+
+    @staticmethod
+    def of(project: Path) -> Origin:
+        # A CI runner makes a new clone for each job, and all of them are up to date.
+        directory = "CI" if os.environ.get("GITHUB_ACTIONS") else str(project)
+        return Origin(f"{getpass.getuser()}@{socket.gethostname()}", directory)
+
+
+def timestamp() -> str:
+    """Return the `time` of a revision that starts now (ISO 8601, UTC)."""
+    return datetime.now(UTC).isoformat(timespec="seconds")
 
 
 class History(Stored):
@@ -94,6 +115,20 @@ class History(Stored):
     """Each Deployment's last verified rollout, as returned by `rollout.identity`."""
     infrastructure: dict[str, Any] = Field(default={}, repr=False)
     """The last applied infrastructure settings, with their secrets."""
+    replaced: dict[int, dict[str, Any]] = Field(default={}, repr=False)
+    """The old value of each setting that a recent revision changed, by revision number and path.
+
+    It contains secrets, and is used to recognize a stale stack file.
+    """
+
+    def revision(self, number: int) -> Revision:
+        return next(one for one in reversed(self.revisions) if one.number == number)
+
+    def source_of(self, revision: Revision) -> Revision:
+        """Return the deploy whose code this revision runs: itself, unless it is a restore."""
+        while revision.rollback_to:
+            revision = self.revision(revision.rollback_to)
+        return revision
 
     @property
     def next_number(self) -> int:
@@ -120,6 +155,20 @@ class History(Stored):
         """The deploys and rollbacks since the last successful one: failed, killed or running."""
         since = self.deployed.number if self.deployed else 0
         return [one for one in self.revisions if one.number > since and one.release]
+
+    @property
+    def attempts(self) -> list[Revision]:
+        """The runs of any kind since the last complete one. They include `unfinished`."""
+        complete = (one for one in reversed(self.revisions) if one.has_succeeded)
+        since = next((one.number for one in complete if one.action != "targeted"), 0)
+        later = [one for one in self.revisions if one.number > since and not one.has_succeeded]
+        return [*(one for one in self.unfinished if one.number < since), *later]
+
+    @property
+    def failures(self) -> dict[int | None, Revision]:
+        """The releases that `attempts` have proved unable to run: the last such run, by key."""
+        deployed = self.deployed.release if self.deployed else None
+        return {one.release or deployed: one for one in self.attempts if one.cause == "release"}
 
     @property
     def live(self) -> list[Revision]:
@@ -185,16 +234,22 @@ class History(Stored):
 
     # Each of the following returns a changed copy.
 
-    def appended(self, revision: Revision) -> History:
-        """Return a copy of the history with this revision added.
+    def appended(self, revision: Revision, replaced: Change | None = None) -> History:
+        """Return a copy of the history with this revision, and the old values of what it changes.
 
         If the previous revision is still `pending`, it was interrupted, and is marked `failed`.
         """
         earlier = self
         if self.revisions and self.revisions[-1].status == "pending":
-            earlier = self.failed("the Pulumi update ended before it could record a result")
-            earlier = earlier.with_results(interrupted=True)
-        return self.model_copy(update={"revisions": [*earlier.revisions, revision]})
+            reason = "the Pulumi update ended before it could record a result"
+            earlier = self.failed(reason, "interruption")
+        old_values = self.replaced | ({revision.number: {**replaced}} if replaced else {})
+        return self.model_copy(
+            update={
+                "revisions": [*earlier.revisions, revision],
+                "replaced": dict(sorted(old_values.items())[-KEPT:]),
+            }
+        )
 
     def with_results(self, **results: Any) -> History:
         """Return a copy of the history with these fields set on the newest revision."""
@@ -224,8 +279,8 @@ class History(Stored):
         unfinished = {one.number for one in self.unfinished}
         return self._updated(unfinished.intersection(numbers), went_live=True)
 
-    def failed(self, reason: str) -> History:
-        return self.with_results(status="failed", notes=(reason,))
+    def failed(self, reason: str, cause: Cause, **details: Any) -> History:
+        return self.with_results(status="failed", notes=(reason,), cause=cause, **details)
 
     def succeeded(self) -> History:
         """Return a copy of the history with the newest revision marked `deployed`.
@@ -233,7 +288,7 @@ class History(Stored):
         The revisions that it replaces become `superseded` or `rolled-back`.
         """
         new = self.revisions[-1]
-        history = self.with_results(status="deployed", went_live=False)
+        history = self.with_results(status="deployed", went_live=False, phase=None)
         for old in self.revisions:
             if old.status == "deployed" and (new.release or not old.release):
                 is_other = old.release not in (None, new.release)

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
-from typing import Any, Final
+from typing import Any
 
 import pulumi
 
 from honeydue.clients import state
-from honeydue.release.history import signature
+from honeydue.errors import Cause
+from honeydue.release.history import timestamp
 from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release
 from honeydue.release.store import Store
-
-_PRODUCTION: Final = ("hcloud:", "cloudflare:", "kubernetes:")
 
 
 class Recorder:
@@ -30,12 +29,12 @@ class Recorder:
         """True once the run is known to skip resources, because of `--target` or `--exclude`."""
         self._plan = plan
         self._store = Store(state.resources())
-        self._signature = signature()
+        self._time = timestamp()
         self._is_saved = False
         self._has_ended = False
         self._has_revision = plan.has_revision and not pulumi.runtime.is_dry_run()
         if self._has_revision:
-            self.history = plan.started(failing_urls, **self._signature)
+            self.history = plan.started(failing_urls, self._time)
         else:
             self._store.keep_checkpoints()
 
@@ -57,30 +56,30 @@ class Recorder:
     async def succeed(self, built: Release, rollouts: dict[str, list[str]], **results: Any) -> None:
         if not self._plan.deploys and not built.is_like(self._plan.release):
             # `--replace` has rebuilt a lost image, with a different digest.
-            started = self._plan.started([], **self._signature)
+            started = self._plan.started([], self._time)
             self.history = started.with_results(action="deploy").with_release(built)
         if self.history.revisions[-1].status == "pending":
             self.history = self.history.with_results(**results).succeeded()
         self.history = self.history.model_copy(update={"rollouts": rollouts})
         await self._end()
 
-    async def stop(self, reason: str) -> None:
+    async def stop(self, reason: str, cause: Cause, **details: Any) -> None:
         """Record that this `pulumi up` failed, or was not verified because it skipped resources."""
         if self._has_ended:
             return
         if self._has_revision:
-            self.history = self.history.failed(reason)
+            self.history = self.history.failed(reason, cause, **details)
         if self._has_revision and self.is_targeted:
-            await self._note_targeted_resources()
+            await self._note_targeted_run()
         await self._end()
 
-    async def _note_targeted_resources(self) -> None:
-        resources = await asyncio.to_thread(_changed_resources)
-        touched_the_cluster = any(name.startswith("kubernetes:") for name in resources)
-        if self._plan.deploys and (self._is_saved or touched_the_cluster):
-            self.history = self.history.with_results(resources=resources)
-        else:
-            self.history = self._plan.targeted(resources, **self._signature)
+    async def _note_targeted_run(self) -> None:
+        """Keep the failed deploy if it may be partly live. Otherwise record only the settings."""
+        has_changed_the_cluster = await asyncio.to_thread(_has_changed_the_cluster)
+        if not (self._plan.deploys and (self._is_saved or has_changed_the_cluster)):
+            targeted = self._plan.targeted(self._time)
+            is_a_change = targeted.revisions[-1].changed or has_changed_the_cluster
+            self.history = targeted if is_a_change else self._plan.history
 
     async def _end(self) -> None:
         self._has_ended = True
@@ -89,15 +88,8 @@ class Recorder:
             await self._store.save("revision-finished", self.history)
 
 
-def _changed_resources() -> tuple[str, ...]:
-    """Return the resources that this `pulumi up` has created or updated.
-
-    Each is given by its type and name, such as `hcloud:Firewall nodes`.
-    """
-    before = {entry["urn"]: entry["inputs"] for entry in state.resources()}
-    names = []
-    for entry in state.resources_now():
-        if entry["type"].startswith(_PRODUCTION) and entry["inputs"] != before.get(entry["urn"]):
-            package, _, kind = entry["type"].split(":")
-            names.append(f"{package}:{kind} {entry['urn'].rpartition('::')[2]}")
-    return tuple(names)
+def _has_changed_the_cluster() -> bool:
+    """Return True if this `pulumi up` has created or updated a Kubernetes object."""
+    before = {entry["urn"]: entry["inputs"] for entry in state.objects()}
+    objects = (entry for entry in state.resources_now() if entry["type"].startswith("kubernetes:"))
+    return any(entry["inputs"] != before.get(entry["urn"]) for entry in objects)

@@ -32,10 +32,11 @@ from honeydue.clients.pulumi_internals import value_of
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.release import begin, drift, old_workloads, pruning, revert, smoke_test
 from honeydue.release.background import Background
-from honeydue.release.planning import restore
+from honeydue.release.history import Phase
+from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.recorder import Recorder
 from honeydue.release.resources import Resources
@@ -63,7 +64,7 @@ class ReleaseRun:
     _verification: Verification
 
     def __init__(self, plan: Plan, parked: Collection[str], expected: drift.Expected) -> None:
-        self._inspection = begin.inspect_cluster(plan, expected)
+        self._inspection = begin.inspect_cluster(expected)
         self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
         self._hosts = plan.release.hosts - {*parked}
@@ -100,7 +101,8 @@ class ReleaseRun:
         Return resource options that make a Pulumi provider wait until the record is saved.
         """
         nothing: Sequence[pulumi.Resource] = []
-        return pulumi.ResourceOptions(depends_on=self._steps.add(self._recorder.start(), nothing))
+        saved = self._steps.add("infrastructure", self._recorder.start(), nothing)
+        return pulumi.ResourceOptions(depends_on=saved)
 
     def enter_cluster(
         self, api: pulumi.Output[Cluster], nodes: pulumi.Input[Sequence[pulumi.Resource]]
@@ -114,10 +116,12 @@ class ReleaseRun:
         settings = json.dumps(sides.infrastructure_of(self._plan.settings.config), sort_keys=True)
 
         async def wait_for_vendors() -> None:
-            if not await self._resources.are_applied(at_vendors) and not self._plan.rollback_to:
+            if not await self._resources.are_applied(at_vendors) and not self._plan.is_rollback:
                 raise OpsError(_INCOMPLETE, _FULL_RUN)
 
-        applied = pulumi.Output.secret(self._steps.add(wait_for_vendors(), settings))
+        applied = pulumi.Output.secret(
+            self._steps.add("infrastructure", wait_for_vendors(), settings)
+        )
         stash = pulumi.Stash("infrastructure", input=applied)
 
         async def enter() -> None:
@@ -129,11 +133,11 @@ class ReleaseRun:
             if self._plan.reverts_drift and not self._recorder.is_targeted:
                 await self._steps.run(self._prepare_cluster)
 
-        return self._steps.add(enter(), nodes)
+        return self._steps.add("infrastructure", enter(), nodes)
 
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
-        if plan.changes_the_release and not plan.rollback_to:
+        if plan.changes_the_release and not plan.target:
             for name in plan.restarts:
                 rollout.require_no_singleton_on_lost_node(self._cluster, name)
         if not self._inspection.is_complete:
@@ -180,11 +184,12 @@ class ReleaseRun:
             await self._recorder.prepare(
                 self._built.release,
                 backup=backup,
+                phase="migration" if migrations else "rollout",
                 migrations=migrations,
                 baseline=self._verification.baseline,
             )
 
-        return self._steps.add(step(), last)
+        return self._steps.add("backup", step(), last)
 
     def _take_backup(self, report: Report) -> str:
         """Back up the database and return the backup's ID. Return "" if no backup is needed."""
@@ -193,11 +198,11 @@ class ReleaseRun:
             jobs.wait_for_pre_deploy(self._cluster, report)
         if not plan.takes_a_backup:
             return ""
-        purpose = f"before {plan.release.commit or 'a release'}"
+        purpose = f"before {self._recorder.history.revisions[-1]}"
         try:
             return database_runs.back_up(self._cluster, plan.settings, purpose, report)
         except OpsError as error:
-            raise OpsError(
+            raise PlatformError(
                 f"no service was changed, because the backup failed: {error.what}",
                 f"{error.fix or commands.ops('status')}\n       Without a backup: "
                 f"{operation.NO_BACKUP}=1 {commands.pulumi('up')}; "
@@ -213,16 +218,16 @@ class ReleaseRun:
             if job in self._plan.migrations and job in self._built.migrations:
                 pre_deploy.run(self._cluster, job, report)
 
-        return self._steps.add_blocking(work, after)
+        return self._steps.add_blocking("migration", work, after)
 
     # Canary and rollout
 
     def is_urgent(self, name: str) -> bool:
-        """Return True if this is a rollback and the service has no available pod.
+        """Return True if this is a restore and the service has no available pod.
 
         Such a service is rolled out immediately, without waiting for other services.
         """
-        return name in self._inspection.unavailable
+        return bool(self._plan.target) and name in self._inspection.unavailable
 
     def revision_annotation(
         self, name: str, spec_hash: pulumi.Input[str]
@@ -267,7 +272,7 @@ class ReleaseRun:
                 raise OpsError(what, _FULL_RUN)
             old_workloads.stop_predecessors(self._cluster, service, old, report)
 
-        return self._steps.add_blocking(work, after)
+        return self._steps.add_blocking("rollout", work, after)
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> Done:
         """Return an input that resolves to `deployment` once its new pods are available."""
@@ -280,7 +285,7 @@ class ReleaseRun:
             if is_reverted or all(one.name != name for one in self._plan.drifts):
                 await self._steps.run(partial(self._roll_out, name, is_reverted))
 
-        return self._steps.add(step(), deployment)
+        return self._steps.add("rollout", step(), deployment)
 
     def _roll_out(self, name: str, is_reverted: bool, report: Report) -> None:
         """Wait for the Deployment, unless it has not changed since its last verified rollout."""
@@ -291,7 +296,7 @@ class ReleaseRun:
         is_updated = now[:2] != rollout.declared_identity(name)
         is_unverified = now != verified if history.unfinished else now[:2] != verified[:2]
         if is_updated or is_reverted or (is_unverified and not self._recorder.is_targeted):
-            if self._plan.rollback_to:  # Users are waiting for these pods.
+            if self._plan.target:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)
             live = self._verification.roll_out(name, report)
             report(f"{name} is rolled out" if filled(live.spec).replicas else f"{name} is stopped")
@@ -312,7 +317,7 @@ class ReleaseRun:
             await value_of(ingress.urn)
             await self._revert_drift([ingress])
 
-        return self._steps.add(step(), ingress)
+        return self._steps.add("rollout", step(), ingress)
 
     # Smoke test, observation, record and prune
 
@@ -332,7 +337,9 @@ class ReleaseRun:
                     "the final health checks and the smoke test did not run."
                 )
                 self._recorder.is_targeted = True
-                await self._recorder.stop("the run skipped resources, and was not verified")
+                await self._recorder.stop(
+                    "the run skipped resources, and was not verified", "unknown"
+                )
                 return
             declared = await self._resources.object_names()
             await self._revert_drift(resources)
@@ -346,7 +353,7 @@ class ReleaseRun:
             )
             await self._steps.run(partial(self._prune, declared))
 
-        self._steps.add(step(), None)
+        self._steps.add("verification", step(), None)
 
     async def _smoke_test(self, declared: set[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
         """Request the public URLs. Return the failing ones and any warnings, for the history.
@@ -368,16 +375,26 @@ class ReleaseRun:
         failing = tuple(response.url for response in responses if response.error)
         return {"failing_urls": failing, "notes": tuple(notes)}
 
-    async def _record_failure(self, error: OpsError) -> OpsError:
-        """Mark the revision `failed`, and save pod logs. Return the error with recovery advice."""
+    async def _record_failure(self, error: OpsError, phase: Phase) -> OpsError:
+        """Mark the revision `failed`, and save pod logs. Return the error with the next steps."""
         with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
-            await self._recorder.stop(error.what.partition("\n")[0])
+            reason = error.what.partition("\n")[0]
+            await self._recorder.stop(
+                reason, error.cause, phase=phase, failed_service=error.service
+            )
         what = error.what
         if self._has_cluster and (
             file := await asyncio.to_thread(self._verification.save_evidence, what)
         ):
             what += f"\n  logs and events: {file}"
-        return OpsError(what, error.fix or restore.recovery(self._recorder.history))
+        fix = "" if isinstance(error, UnreachableError) else error.fix  # The next step is a retry.
+        if operation.is_from_ops():  # It may roll back first.
+            return OpsError(what, fix)
+        plan = self._plan
+        drifts = self._drifts if self._generations else plan.drifts
+        history = self._recorder.history
+        _, advice = next_steps(Situation(plan.settings.stack, history, drifts=drifts))
+        return OpsError(what, advice.render(after=fix) or commands.ops("status"))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan
@@ -389,7 +406,7 @@ class ReleaseRun:
             return
         try:
             pruning.prune_cluster(self._cluster, declared)
-            if not plan.rollback_to:
+            if not plan.is_rollback:
                 pruning.prune_images(self._cluster, plan.settings, history)
         except OpsError as error:
             pulumi.log.warn(f"{error.what}. The next deploy will retry the cleanup.")

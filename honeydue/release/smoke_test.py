@@ -14,7 +14,7 @@ from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, services
 from honeydue.config.middlewares import PASSWORDS
 from honeydue.config.services import Middleware, Route, Service, Services
-from honeydue.errors import OpsError
+from honeydue.errors import PlatformError, ReleaseError
 
 NEW_HOST_SECONDS: Final = 300
 """How long a new host may take to appear in DNS and to get its certificate."""
@@ -133,5 +133,8 @@ def judge(results: list[UrlResult], failing_before: Collection[str]) -> list[str
         elif result.url in failing_before and result.error not in ("", health.OPEN):
             warnings.append(f"{result.url} fails, as it did before: {result.error}")
         elif result.error:
-            raise OpsError(f"the smoke test failed: {result.url}: {result.error}")
+            what = f"the smoke test failed: {result.url}: {result.error}"
+            if result.reached_cluster:
+                raise ReleaseError(what, service=result.service_name)
+            raise PlatformError(what)
     return warnings

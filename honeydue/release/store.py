@@ -27,6 +27,7 @@ from honeydue.release.release import Release
 
 STASH: Final = "pulumi:index:Stash"
 ARCHIVE: Final = "honeydue:release:History"
+SECRET_FIELDS: Final = frozenset({"releases", "replaced"})
 Checkpoint = Literal["revision-started", "revision-prepared", "revision-finished"]
 _EMPTY: Final[Mapping[str, Any]] = {"sequence": 0, "revisions": [], "releases": "{}"}
 
@@ -72,6 +73,7 @@ def _merged(history: History, part: Mapping[str, Any]) -> History:
         revisions=[*{revision.number: revision for revision in revisions}.values()],
         releases=history.releases | {int(key): Release(**releases[key]) for key in releases},
         rollouts=part.get("rollouts", history.rollouts),
+        replaced=json.loads(part["replaced"]) if "replaced" in part else history.replaced,
     )
 
 
@@ -79,7 +81,7 @@ def encode(history: History, sequence: int, archived: History | None = None) -> 
     """Serialize the release history for storage in Pulumi's state.
 
     Entries that are unchanged from `archived`, a copy that is already stored, are omitted. The
-    caller must mark the result's `releases` value as a Pulumi secret.
+    caller must mark the result's `SECRET_FIELDS` as Pulumi secrets.
 
     Entries are stored as JSON text, because Pulumi drops nulls, turns integers into floats, and is
     slow with thousands of objects.
@@ -100,6 +102,7 @@ def encode(history: History, sequence: int, archived: History | None = None) -> 
         ],
         "releases": json.dumps(releases, sort_keys=True),
         "rollouts": history.rollouts,
+        "replaced": json.dumps(history.replaced, sort_keys=True),
     }
 
 
@@ -140,4 +143,4 @@ class Store(pulumi.ComponentResource):
 
 
 def _encrypted(part: Mapping[str, Any]) -> dict[str, Any]:
-    return {**part, "releases": pulumi.Output.secret(part["releases"])}
+    return {**part, **{key: pulumi.Output.secret(part[key]) for key in SECRET_FIELDS & part.keys()}}

@@ -75,7 +75,7 @@ class Verification:
         plan = self._plan
         # A deploy that recorded its own failure has already saved its pods' logs and events.
         is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
-        is_suspect = plan.rollback_to or plan.history.unfinished
+        is_suspect = plan.is_rollback or plan.history.unfinished
         reason = f"Saved before revision {plan.history.next_number} replaced these pods."
         if is_suspect and not is_saved and (file := self._save({*plan.restarts}, reason)):
             pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
@@ -121,7 +121,8 @@ class Verification:
                     outcome = "The manual change was kept, and the rollout is still paused."
                 elif canary.abort(self._cluster, name):
                     outcome = f"The new pod was removed, and the old pods of {name} are serving."
-            raise OpsError(f"{error.what}\n  {outcome}", error.fix) from None
+            error.what += f"\n  {outcome}"
+            raise
 
     def _template(self, name: str) -> PodSpec | None:
         return filled(self._cluster.get(Deployment, name).spec).template.spec

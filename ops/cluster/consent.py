@@ -1,38 +1,38 @@
-"""Plans a Pulumi update against the live cluster, and gets consent for dangerous changes."""
+"""Plans a Pulumi update against the live cluster, so that the operator can consent to it."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import dataclass, replace
 
+from honeydue.clients.diagnosis import Finding
+from honeydue.config.operation import OPERATION, Operation, Restore
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.release import drift
-from honeydue.release.begin import with_live_revisions
-from honeydue.release.history import Action, History
-from honeydue.release.planning.dangers import Danger
+from honeydue.release import begin, drift
+from honeydue.release.begin import Inspection
+from honeydue.release.history import History, Origin
+from honeydue.release.planning import restore
+from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from ops.cluster import old_cluster
+from ops.pulumi.engine import variables
 from ops.pulumi.stack import Stack
-from ops.terminal import say
 
 
 @dataclass(frozen=True)
 class Live:
-    """A stack's release history, and the Kubernetes objects that differ from Pulumi's state.
+    """A stack's release history, and how the cluster differs from Pulumi's state.
 
-    The Pulumi program reads the same data, so `ops` can use it to predict what an update will do.
+    A command reads it once for its plan, and once more under the lock.
     """
 
     history: History
-    drifts: Sequence[drift.Drift] = ()
+    inspection: Inspection | None = None
+    """None if there is no cluster, or it is unreachable."""
 
     @staticmethod
     def of(stack: Stack) -> Live:
-        """Read the stack's release history and drift from Pulumi's state and the live cluster.
-
-        If the cluster is unreachable, return the history from Pulumi's state, with no drift.
-        """
         history = stack.releases()
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
@@ -41,17 +41,42 @@ class Live:
         with suppress(OpsError):  # A rollback must work with a broken settings file.
             expected = old_cluster.current.expected(stack, cluster)
         try:
-            drifts = drift.compare(cluster, stack.backend.state()["resources"], expected)
-            return Live(with_live_revisions(history, cluster), drifts)
+            inspection = Inspection.of(cluster, stack.backend.state()["resources"], expected)
+            return Live(begin.with_live_revisions(history, cluster), inspection)
         except UnreachableError:
             return Live(history)
 
-    def plan(self, stack: Stack, command: Action | None = None) -> Plan:
-        """Return what `pulumi up` would deploy, given this stack's settings file."""
-        return Plan(self.history, stack.settings.checked(), self.drifts, command=command)
+    @property
+    def drifts(self) -> Sequence[drift.Drift]:
+        return self.inspection.drifts if self.inspection else ()
 
-    def require_unchanged(self, stack: Stack) -> None:
-        """Raise OpsError if the release history or the drift has changed since it was read.
+    def plan(self, stack: Stack, operation: Operation) -> Plan:
+        """Return what the Pulumi program will do for this operation. Raises OpsError."""
+        if isinstance(operation, Restore):
+            file = {} if operation.is_rollback else stack.settings.decrypted()
+            plan = restore.plan(stack.name, self.history, operation, file)
+        else:
+            plan = Plan(self.history, stack.settings.checked(), operation)
+        return begin.in_clone(replace(plan, drifts=self.drifts), stack.folder)
+
+    def situation(self, stack: Stack, findings: Sequence[Finding] = ()) -> Situation:
+        file = None
+        with suppress(OpsError):
+            file = stack.settings.decrypted()
+        origin = Origin.of(stack.folder)
+        return Situation(stack.name, self.history, findings, self.drifts, file, origin)
+
+    @contextmanager
+    def running(self, operation: Operation) -> Iterator[None]:
+        """Make the Pulumi program perform `operation` in this block, with this inspection."""
+        with (
+            variables(**{OPERATION: operation.model_dump_json()}),
+            begin.reusing(self.inspection) if self.inspection else nullcontext(),
+        ):
+            yield
+
+    def read_again(self, stack: Stack) -> Live:
+        """Return a current copy. Raises OpsError if the history or the drift has changed.
 
         The plan that the operator confirmed would then be out of date.
         """
@@ -60,28 +85,8 @@ class Live:
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
             what = "nothing was changed: the stack has been modified since the plan was shown"
             raise OpsError(what, "rerun the command")
+        return now
 
     @property
     def _drifted_fields(self) -> dict[str, Sequence[str]]:
         return {one.name: one.fields for one in self.drifts}
-
-
-def show_dangers(dangers: Sequence[Danger]) -> None:
-    for danger in dangers:
-        say(f"DANGER: {danger.text}", "red")
-
-
-def require_consent(dangers: Sequence[Danger], *, allowed: bool, fix: str) -> None:
-    """Print each dangerous change. Raise OpsError if there is one and `allowed` is False."""
-    show_dangers(dangers)
-    if dangers and not allowed:
-        raise OpsError("nothing was changed: the changes marked DANGER need your approval", fix)
-
-
-def ways_to_proceed(dangers: Sequence[Danger], command: str) -> str:
-    """Return advice for an operator whose command was refused because of dangerous changes.
-
-    The advice lists the safe alternatives first, then `command` with --allow-danger added.
-    """
-    alternatives = dict.fromkeys(danger.alternative for danger in dangers if danger.alternative)
-    return "\n       ".join([*alternatives, f"to proceed anyway: {command} --allow-danger"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -10,6 +10,7 @@ from hcloud.servers import Server
 
 from honeydue import commands
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import Finding, Kind
 from honeydue.clients.objects import filled
 from honeydue.clients.state import Entry
 from honeydue.errors import OpsError
@@ -74,6 +75,25 @@ class Losses:
         if self.majority_lost and self.servers:
             parts.append("etcd has lost quorum, which needs a majority of the managers")
         return "; ".join(parts) or "no server has been deleted or powered off"
+
+
+def findings(stack: Stack, losses: Losses) -> Iterator[Finding]:
+    """Report a lost Pulumi state, an incomplete cluster, or lost and powered-off servers."""
+    if losses.discarded:
+        yield Finding("the cluster", "down", "", str(losses), "", kind=Kind.SERVER)
+    elif losses.keys_missing and losses.servers:
+        cause = f"{losses}. The current backend is {stack.backend.url()}"
+        fix = (
+            "log in to the right backend: pulumi login; if the Pulumi state is lost: "
+            "docs/rebuild.md"
+        )
+        yield Finding("Pulumi's state", "empty", "", cause, fix, kind=Kind.STATE)
+    elif missing := ", ".join([*losses.lost, *losses.off]):
+        symptom = "lost" if losses.lost else "off"
+        yield Finding(missing, symptom, "", str(losses), "", kind=Kind.SERVER)
+    elif not stack.outputs():
+        cause = "`pulumi up` has not finished creating it. For a new stack, run `ops init` first"
+        yield Finding("the cluster", "missing", "", cause, "", kind=Kind.SERVER)
 
 
 def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:

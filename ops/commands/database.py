@@ -26,6 +26,7 @@ from honeydue.config.services import has_redis
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
+from honeydue.release.planning.next_steps import ways_to_switch
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption, Yes
 from ops.pulumi.stack import Stack
@@ -144,7 +145,7 @@ def restore(
     server = _with_port(stack, server)
     forced = "yes" if force else ""
     print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE=forced))
-    _show_how_to_switch(stack, server, name)
+    _show_how_to_switch(stack, chosen.id, server, name)
     return True
 
 
@@ -154,7 +155,7 @@ def _with_port(stack: Stack, server: str) -> str:
     return f"{server}:{stack.settings.checked().direct_connection['port']}"
 
 
-def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
+def _show_how_to_switch(stack: Stack, backup: str, server: str, name: str) -> None:
     """Print the commands that switch all services to the restored database."""
     host, _, port = server.partition(":")
     steps = [
@@ -169,8 +170,10 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
             "in the first two commands below."
         )
     print("\nNothing uses the restored database yet. To switch to it:")
-    for arguments in (*steps, "up"):
+    for arguments in steps:
         print(f"  {commands.pulumi(arguments)}")
+    for step in ways_to_switch(stack.releases(), stack.settings.written(), backup):
+        print(f"{step.purpose}:\n  {step.command}")
     if has_redis(stack.settings.services):
         print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
 

@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Annotated
 
 import typer
 
 from honeydue import commands
-from honeydue.config import operation
 from honeydue.config.changes import IMAGES, Change
+from honeydue.config.operation import Deploy, Operation, with_skips
 from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.planning.dangers import dangers
-from honeydue.release.planning.restore import failed_rollback, recovery
+from honeydue.release.planning.next_steps import next_steps
+from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
-from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
+from ops.cluster.consent import Live
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
-from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
+from ops.release.advice import require_consent
 from ops.release.apply import Outcome
-from ops.release.commits import choose_commits
+from ops.release.commits import choose_commits, running_commits
 from ops.release.preview import losses, show_preview
-from ops.release.restore import both_options, plan_for, run_rollback
+from ops.release.restore import run_restore
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
 from ops.vendors.state import complete_state, pending_types
@@ -34,6 +34,10 @@ Commit = Annotated[
 ]
 Service = Annotated[
     str, typer.Option(metavar="SERVICE", help="Deploy a commit of this service's own repository.")
+]
+SettingsOnly = Annotated[
+    bool,
+    typer.Option("--settings-only", help="Apply the stack file's settings to the running commits."),
 ]
 NoRollback = Annotated[
     bool, typer.Option("--no-rollback", help="Do not roll back if the deploy fails.")
@@ -51,6 +55,7 @@ def deploy(
     commit: Commit = None,
     *,
     service: Service = "",
+    settings_only: SettingsOnly = False,
     no_rollback: NoRollback = False,
     no_backup: NoBackup = False,
     no_verify: NoVerify = False,
@@ -60,33 +65,41 @@ def deploy(
     break_lock: BreakLock = False,
 ) -> Outcome:
     """Deploy a commit with the current settings, and roll back if the deploy fails."""
-    commits = choose_commits(stack, service, commit)
-    title = f"deploy {next(iter(commits.values()), 'the settings')}"
+    if settings_only and (commit or service):
+        raise typer.BadParameter("--settings-only takes neither a commit nor --service")
+    if settings_only:
+        commits, title = running_commits(stack), "deploy the settings"
+    else:
+        commits = choose_commits(stack, service, commit)
+        title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
         _require_a_rollback_target(stack.releases(), no_rollback=no_rollback)
     live = Live.of(stack)
     flags = {
         f"--service {service}": service,
+        "--settings-only": settings_only,
         "--no-rollback": no_rollback,
         "--no-backup": no_backup,
         "--no-verify": no_verify,
     }
     command = commands.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
+    operation = with_skips(Deploy(no_backup=no_backup, no_verify=no_verify))
 
     say(f"{title}, on the stack {stack.name}", "bold")
-    skipped = {operation.NO_BACKUP: no_backup, operation.NO_VERIFY: no_verify}
-    with stack.draft() as draft, variables(**{name: "1" for name in skipped if skipped[name]}):
+    with stack.draft() as draft:
         draft.settings.write(commits)
-        steps = show_preview(draft)
-        found = [*dangers(live.plan(draft)), *losses(steps)]
-        require_consent(found, allowed=allow_danger or dry_run, fix=ways_to_proceed(found, command))
+        with live.running(operation):
+            steps = show_preview(draft)
+        plan = live.plan(draft, operation)
+        found = [*dangers(plan), *losses(steps)]
+        require_consent(draft, plan, found, command, allowed=allow_danger or dry_run)
         if dry_run or not confirmed(f"{title}?", yes=yes):
             return apply.decline(dry_run=dry_run)
         require_vendors(draft, [step.type for step in steps])
 
-        with apply.locked(draft, title, live):
-            outcome = _release(draft, title, no_rollback=no_rollback)
+        with apply.locked(stack, title, live) as live:
+            outcome = _release(draft, live, operation, title, no_rollback=no_rollback)
             _write_settings(stack, commits, outcome)
             return outcome
 
@@ -100,22 +113,25 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
         raise OpsError(what, fix)
 
 
-def _release(draft: Stack, title: str, *, no_rollback: bool) -> Outcome:
+def _release(
+    draft: Stack, live: Live, operation: Operation, title: str, *, no_rollback: bool
+) -> Outcome:
     """Run `pulumi up`, and roll back after a failure unless `no_rollback` is set.
 
     `draft` is the stack with a temporary settings file that contains the commits to deploy.
     """
-    if pending_types(draft.backend.state()):
-        complete_state(draft)
-    before = draft.releases()
     clock = Clock()
     try:
-        apply.run_up(draft, title, clock)
+        with live.running(operation):
+            if pending_types(draft.backend.state()):
+                complete_state(draft)
+            apply.run_up(draft, title, clock)
     except UpdateError as error:
-        if no_rollback or len(draft.releases().unfinished) <= len(before.unfinished):
+        if no_rollback or len(draft.releases().unfinished) <= len(live.history.unfinished):
             raise
-        return _roll_back(draft, error, clock)
-    return apply.conclude(draft, before, clock, Outcome.DONE)
+        report(error)
+        return _roll_back(draft, clock, no_verify=operation.no_verify)
+    return apply.conclude(draft, live.history, clock, Outcome.DONE)
 
 
 def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
@@ -125,33 +141,25 @@ def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
         stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
 
-def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
-    """Roll back to the last successful release after a failed deploy.
+def _roll_back(stack: Stack, clock: Clock, *, no_verify: bool) -> Outcome:
+    """Restore the intended release after a failed deploy.
 
-    Raises OpsError if the rollback fails, or has dangerous changes that the operator must approve.
+    Raises OpsError if the rollback fails, or needs a decision by the operator.
     """
-    is_generic = error.fix == recovery(stack.releases())
-    report(OpsError(error.what, "" if is_generic else error.fix))
     live = Live.of(stack)
-    target = live.history.targets[-1]
-    if failed_rollback(live.history, target):
-        what = f"the deploy was not rolled back, because a rollback to {target} has already failed"
-        raise OpsError(what, recovery(live.history))
-    plan = replace(plan_for(stack, live, target), command="auto-rollback")
-    if found := dangers(plan):
-        say(f"\nA rollback to {target} needs your decision:", "bold")
-        show_dangers(found)
-        what = "the deploy failed, and was not rolled back"
-        raise OpsError(what, both_options(stack, live, target))
-    clock.say_once(f"rolling back to {target}")
+    operation = intended(live.history, "auto-rollback")
+    _, advice = next_steps(live.situation(stack))
+    if advice.is_decision or not operation:
+        raise OpsError("the deploy failed, and was not rolled back, because that needs a decision")
+    plan = live.plan(stack, operation.model_copy(update={"no_verify": no_verify}))
+    clock.say_once(f"rolling back to {plan.target}")
     for label, text in summarize(plan):
         if label is Label.MIGRATION:
             clock.say_once(text)
     clock.forget()
     try:
-        run_rollback(stack, plan, clock)
+        run_restore(stack, live, plan, clock)
     except OpsError as again:
-        what = f"the rollback failed too: {again.what}"
-        raise OpsError(what, again.fix or commands.ops("status")) from None
+        raise OpsError(f"the rollback failed too: {again.what}", again.fix) from None
     outcome = Outcome.ROLLED_BACK if stack.changes else Outcome.UNCHANGED
     return apply.conclude(stack, live.history, clock, outcome)

@@ -57,12 +57,13 @@ def _details(revision: Revision) -> Iterator[str]:
         yield f"to {'the images of ' if revision.code_only else ''}revision {revision.rollback_to}"
     for label, names in (
         ("changed", ["commit" if name == "release" else name for name in revision.changed]),
-        ("applied only", revision.resources),
         ("migrations", revision.migrations),
         ("manual changes to revert", revision.reverted),
     ):
         if names:
             yield f"{label}: {', '.join(names)}"
+    if revision.cause:
+        yield f"phase: {revision.phase or 'unknown'}; cause: {revision.cause}"
     if revision.went_live:
         yield "partly rolled out"
     yield from filter(None, [revision.verification, *revision.notes])

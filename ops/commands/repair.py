@@ -1,25 +1,30 @@
-"""`ops repair`: reverts drift, and resumes a Pulumi update that was interrupted or failed.
+"""`ops repair`: restores the intended release, and applies the stack file's infrastructure.
 
-It reconciles the Pulumi state with the existing resources (ops/vendors/state.py), then runs `pulumi
-up`.
+It first reconciles the Pulumi state with the existing resources (ops/vendors/state.py).
 """
 
 from __future__ import annotations
 
 from honeydue import commands
-from honeydue.config import operation
+from honeydue.config.changes import short_name
+from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.dangers import dangers
-from honeydue.release.planning.restore import recovery
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import intended
 from ops.cluster import old_cluster
-from ops.cluster.consent import Live, require_consent, ways_to_proceed
+from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
-from ops.pulumi.engine import variables
 from ops.pulumi.stack import Stack
-from ops.terminal import confirmed
+from ops.release import apply
+from ops.release.advice import advising, current_advice, require_consent
+from ops.release.apply import Outcome
+from ops.release.preview import losses, show_preview
+from ops.release.restore import run_restore
+from ops.terminal import Clock, confirmed, say
 from ops.vendors.state import complete_state
 
 app = Commands()
@@ -32,50 +37,45 @@ def repair(
     yes: Yes = False,
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
-) -> bool:
-    """Revert manual changes, and finish the work of an interrupted or failed command."""
+) -> Outcome:
+    """Revert manual changes, repair Pulumi's state, and restore the release that should run."""
     refuse_during_maintenance(stack)
-    if not stack.is_reachable() and (losses := Losses.of(stack)).cluster_lost:
-        raise OpsError(
-            f"`ops repair` cannot recover this cluster: {losses}. "
-            "The status report shows how to recover it",
-            commands.ops("status"),
-        )
+    if not stack.is_reachable() and (lost := Losses.of(stack)).cluster_lost:
+        what = f"`ops repair` cannot recover this cluster: {lost}"
+        raise OpsError(what, current_advice(stack).render())
     break_locks(stack, force=break_lock)
     stack.forget()
-    with acquire_lock_if_possible(stack, "repair"), variables(**{operation.COMMAND: "repair"}):
-        complete_state(stack)
-        _refuse_another_release(stack)
-        stack.engine.preview()
+    with acquire_lock_if_possible(stack, "repair"):
         live = Live.of(stack)
-        found = dangers(live.plan(stack, "repair")) if live.history.deployed else []
-        fix = ways_to_proceed(found, commands.ops("repair"))
-        require_consent(found, allowed=allow_danger, fix=fix)
-        if not confirmed("Apply these changes?", yes=yes):
-            return False
-        stack.engine.up(message="repair")
+        if not (operation := intended(live.history, "repair")):
+            with live.running(Deploy()):
+                complete_state(stack)
+            up = commands.pulumi("up")
+            say(f"The Pulumi state is repaired. To resume the first deploy: {up}")
+            return Outcome.DONE
+        plan = live.plan(stack, with_skips(operation))
+        outcome = _restore(stack, live, plan, yes=yes, allow_danger=allow_danger)
     if fix := old_cluster.current.unfinished_move(stack):
-        raise OpsError("the stack is repaired, but an earlier `ops move` is unfinished", fix)
-    return True
+        raise OpsError("an earlier `ops move` is unfinished", fix)
+    return outcome
 
 
-def _refuse_another_release(stack: Stack) -> None:
-    """Raise OpsError if `pulumi up` would undo an unfinished deploy or rollback.
+def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: bool) -> Outcome:
+    with live.running(plan.operation):
+        complete_state(stack)
+        say(f"restore {plan.target}, on the stack {stack.name}", "bold")
+        steps = show_preview(stack)
+    found = [*dangers(plan), *([] if _only_resumes(plan) else losses(steps))]
+    require_consent(stack, plan, found, commands.ops("repair"), allowed=allow_danger)
+    if not confirmed("Apply these changes?", yes=yes):
+        return apply.decline(dry_run=False)
+    live, clock = live.read_again(stack), Clock()
+    with advising(stack):
+        run_restore(stack, live, plan, clock)
+    return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
-    `ops deploy` and `ops rollback` write their commit to the stack file only after they succeed.
-    Until then, `pulumi up` would deploy the previous commit.
-    """
-    history = stack.releases()
-    if not (history.deployed and history.unfinished):
-        return
-    last = history.unfinished[-1]
-    if last.rollback_to:
-        raise OpsError(
-            "the Pulumi state is repaired, but a rollback is unfinished", recovery(history)
-        )
-    if last.commit != (stack.settings.checked().release or ""):
-        raise OpsError(
-            f"the Pulumi state is repaired, but the deploy of {last.commit} is unfinished",
-            f"to resume it: {commands.ops('deploy')} {last.commit}\n"
-            f"       to abandon it: {recovery(history)}",
-        )
+
+def _only_resumes(plan: Plan) -> bool:
+    """Return True if the operator has already accepted these changes, for an unfinished run."""
+    accepted = {name for one in plan.history.attempts for name in one.changed}
+    return bool(accepted) and accepted.issuperset(map(short_name, plan.changes))

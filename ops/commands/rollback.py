@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from textwrap import indent
 from typing import Annotated
 
@@ -12,19 +11,21 @@ from honeydue import commands
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.local_files import save_file
 from honeydue.config import changes, sides
+from honeydue.config.operation import with_skips
 from honeydue.errors import OpsError
-from honeydue.release.history import Revision
+from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.next_steps import code_only_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import choose_target, with_admin_emails
+from honeydue.release.planning.restore import choose_rollback, with_admin_emails
 from honeydue.release.planning.summary import render, summarize
-from ops.cluster.consent import Live, require_consent
+from ops.cluster.consent import Live
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
-from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
+from ops.release.advice import require_consent
 from ops.release.apply import Outcome
-from ops.release.restore import both_options, code_only_option, plan_for, run_rollback
+from ops.release.restore import run_restore
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[
@@ -54,44 +55,39 @@ def rollback(
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
     live = Live.of(stack)
-    target = choose_target(live.history, release)
-    if live.history.unfinished and not release:  # A rollback resumes with its original option.
-        code_only |= live.history.unfinished[-1].code_only
-    plan = plan_for(stack, live, target, code_only=code_only)
-    plan = replace(plan, no_verify=no_verify or plan.no_verify)
+    operation = choose_rollback(live.history, release, code_only=code_only)
+    plan = live.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))
 
-    title = _show_plan(stack, live, plan, target)
-    found = dangers(plan)
-    options = both_options(stack, live, target) if found else ""
-    require_consent(found, allowed=allow_danger or dry_run, fix=options)
-    _require_cloudflare_for_hosts(stack, live, plan, target)
+    title = _show_plan(stack, plan, operation.revision)
+    options = [release, "--code-only" * code_only, "--no-verify" * no_verify]
+    command = commands.ops(" ".join(filter(None, ["rollback", *options])))
+    require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)
+    _require_cloudflare_for_hosts(plan)
     if dry_run or not confirmed(f"{title}?", yes=yes):
         return apply.decline(dry_run=dry_run)
 
-    with apply.locked(stack, f"rollback {target.number}", live):
+    with apply.locked(stack, f"rollback {operation.revision}", live) as live:
         clock = Clock()
-        try:
-            run_rollback(stack, plan, clock)
-        except UpdateError as error:
-            raise OpsError(error.what, error.fix or commands.ops("status")) from None
+        run_restore(stack, live, plan, clock)
         _write_settings(stack, plan)
         return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
 
-def _show_plan(stack: Stack, live: Live, plan: Plan, target: Revision) -> str:
+def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     """Print what the rollback will change, and return a title for the confirmation prompt."""
+    target = plan.target
     if plan.code_only and not plan.changes_images:
         what = f"the images of {target} are already running, so --code-only would change nothing"
-        advice = both_options if live.history.unfinished else code_only_option
-        raise OpsError(what, advice(stack, live, target))
+        whole = Step("to roll back its settings", commands.ops(f"rollback {number}"))
+        raise OpsError(what, Advice([*code_only_steps(plan), whole], is_decision=True).render())
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")
     say(indent(render(summarize(plan)), "  "))
     return title
 
 
-def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: Revision) -> None:
-    deployed = live.history.release_of(live.history.targets[-1])
+def _require_cloudflare_for_hosts(plan: Plan) -> None:
+    deployed = plan.history.release_of(plan.history.targets[-1])
     hosts = ", ".join(sorted(plan.release.hosts ^ deployed.hosts))
     if not hosts:
         return
@@ -100,8 +96,9 @@ def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: 
     try:
         Cloudflare(token, plan.settings.dns.zone_id, optional=True).records()
     except OpsError as error:
-        what = f"nothing was changed: {error.what}"
-        raise OpsError(what, code_only_option(stack, live, target)) from None
+        later = "rerun the command when Cloudflare is reachable"
+        fix = Advice([*code_only_steps(plan)]).render(after=later)
+        raise OpsError(f"nothing was changed: {error.what}", fix) from None
 
 
 def _write_settings(stack: Stack, plan: Plan) -> None:

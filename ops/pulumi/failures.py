@@ -51,11 +51,6 @@ class UpdateError(OpsError):
         self.urn, message = errors[0]
         super().__init__(*OpsError.split(message))
 
-    @property
-    def has_specific_fix(self) -> bool:
-        """True if the error suggests a fix other than the generic advice to run `ops status`."""
-        return self.fix not in ("", commands.ops("status"))
-
 
 @contextmanager
 def explained(stack: str) -> Iterator[None]:

@@ -22,16 +22,14 @@ from honeydue.images import build
 from honeydue.images.images import build_groups, credentials, request
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
-from ops.rebuild.plan import Rebuild, release_to_restore
+from ops.rebuild.plan import Rebuild
 from ops.terminal import say
 
 
 def check(rebuild: Rebuild) -> Iterator[OpsError]:
     """Find each image in the registry, and check that the missing ones can be built."""
     settings = rebuild.settings
-    history = rebuild.stack.releases()
-    restored = release_to_restore(history)
-    known = history.known_digests(settings) | (restored.digests if restored else {})
+    known = rebuild.history.known_digests(settings) if rebuild.uses_the_file else settings.images
     keys = {source.key(name) for name, source in settings.builds.items()}
     rebuild.digests = {key: known[key] for key in keys & known.keys()}
     if not (reader := registry.read_only_credentials(settings)):
@@ -72,7 +70,7 @@ def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
     lookup, because anyone who can push to the registry could have moved the tag to another image.
     """
     options = rebuild.options
-    uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)
+    uses_tags = not (rebuild.history.current or options.build or options.new_keys)
     for name, source in rebuild.settings.builds.items():
         key, repository = source.key(name), f"{rebuild.settings.image_prefix}-{name}"
         if key in rebuild.digests and not reader.has(f"{repository}@{rebuild.digests[key]}"):

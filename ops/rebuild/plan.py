@@ -9,14 +9,14 @@ from typing import Final
 
 from honeydue.config import changes, sides
 from honeydue.config.images import Digests
+from honeydue.config.operation import Operation, Restore
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.stock import Placement
 from honeydue.release.history import History
+from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import with_admin_emails
 from honeydue.release.planning.summary import Label, Line, describe_changes, summarize
-from honeydue.release.release import Release
 from ops.cluster.consent import Live
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
@@ -51,6 +51,9 @@ class Rebuild:
     stack: Stack
     draft: Stack
     options: Options
+    operation: Operation
+    """A restore of the intended release. With --from-file or without a history, a deploy."""
+    history: History
     reinstall_all: bool = False
     """Recreate the cluster even if it is healthy."""
     losses: Losses = field(default_factory=Losses)
@@ -73,6 +76,9 @@ class Rebuild:
 
     @property
     def settings(self) -> Settings:
+        if isinstance(self.operation, Restore):
+            file = self.draft.settings.decrypted()
+            return restore.plan(self.stack.name, self.history, self.operation, file).settings
         return self.draft.settings.checked()
 
     @property
@@ -117,7 +123,7 @@ class Rebuild:
 
     @property
     def uses_the_file(self) -> bool:
-        return self.options.from_file or not self.stack.releases().current
+        return not isinstance(self.operation, Restore)
 
     def command(self, **other: str | bool) -> str:
         """Return the current `ops rebuild` command line, with the options in `other` changed."""
@@ -135,38 +141,8 @@ class Rebuild:
         An image that is not built yet gets a placeholder digest, so that it counts as changed.
         """
         unbuilt = [self.settings.builds[name].key(name) for name in self.to_build]
-        plan = (Live(live.history) if self.is_full else live).plan(self.draft, "rebuild")
-        return replace(
-            plan,
-            built=self.digests | dict.fromkeys(unbuilt, f"sha256:{0:064}"),
-            no_backup=not self.uses_the_file,
-            no_migration=not self.uses_the_file,
-        )
-
-
-def release_to_restore(history: History) -> Release | None:
-    """Return the application release that a rebuild should restore, or None if none is known.
-
-    This is the deployed release or, if a rollback is unfinished, the target of that rollback.
-    """
-    attempts = [one for one in history.unfinished if one.action != "rebuild"]
-    rollbacks = [one for one in attempts[-1:] if one.rollback_to]
-    return next(iter(history.releases_of(rollbacks)), history.current)
-
-
-def use_deployed_release(rebuild: Rebuild) -> None:
-    """Write the deployed release's application settings to the rebuild's temporary stack file.
-
-    This keeps the rebuild from deploying pending edits. Infrastructure settings keep their values
-    from the operator's file. With --from-file, nothing is written.
-    """
-    release = release_to_restore(rebuild.stack.releases())
-    if release and not rebuild.uses_the_file:
-        written = rebuild.draft.settings.decrypted()
-        wanted = with_admin_emails(
-            sides.with_release(written, release.settings), release.admin_emails
-        )
-        rebuild.draft.settings.write(changes.difference(written, wanted))
+        plan = (Live(live.history) if self.is_full else live).plan(self.draft, self.operation)
+        return replace(plan, built=self.digests | dict.fromkeys(unbuilt, f"sha256:{0:064}"))
 
 
 def write_placements(rebuild: Rebuild, stack: Stack) -> None:
@@ -216,14 +192,14 @@ def _servers(rebuild: Rebuild) -> Iterator[Line]:
 def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     plan = rebuild.release_plan(live)
     file = rebuild.stack.settings.file.name
-    source = f"from {file}" if rebuild.uses_the_file else "as deployed"
+    source = f"from revision {plan.target.number}" if plan.target else f"from {file}"
     reason = "" if live.history.current else ", because the Pulumi state has no deployed release"
     yield Label.RELEASE, f"{plan.release.commit} {source}{reason}".strip()
     omitted = (Label.RELEASE, Label.EGRESS, Label.VERIFY)
     yield from (line for line in summarize(plan) if line[0] not in omitted)
     with suppress(OpsError):
         written = sides.release_of(rebuild.stack.settings.decrypted())
-        restored = sides.release_of(rebuild.draft.settings.decrypted())
+        restored = plan.release.settings
         if edits := changes.difference(restored, written):
             yield (
                 "ignored",

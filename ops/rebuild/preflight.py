@@ -11,7 +11,6 @@ from typing import Final
 from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.objects import filled
-from honeydue.config import changes
 from honeydue.config.cluster import SERVER_TYPES, ZONES
 from honeydue.config.validators import one_of
 from honeydue.errors import OpsError, UnreachableError
@@ -23,7 +22,7 @@ from honeydue.release.planning.dangers import Danger
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.rebuild import images
-from ops.rebuild.plan import Rebuild, release_to_restore
+from ops.rebuild.plan import Rebuild
 from ops.terminal import aligned, ask, paint
 from ops.vendors import firewall, k3s, tokens
 
@@ -86,20 +85,11 @@ def render(results: Sequence[Result]) -> Iterator[str]:
 
 def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
     """Yield the risks that need --allow-danger in a rebuild, beyond those of a normal deploy."""
-    history = rebuild.stack.releases()
     if rebuild.project_is_empty and rebuild.stack.outputs():
         yield Danger(
             "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
             "project, the rebuild will create a second cluster that uses the same database"
         )
-    resumed = [one for one in history.unfinished[-1:] if one.action == "rebuild"]
-    restored = None if rebuild.uses_the_file else release_to_restore(history)
-    for release in history.releases_of(resumed):
-        if restored and changes.difference(release.settings, restored.settings):
-            yield Danger(
-                "an earlier `ops rebuild --from-file` did not finish. Without that option, the "
-                "settings that it applied will be reverted"
-            )
 
 
 def _hetzner(rebuild: Rebuild) -> None:

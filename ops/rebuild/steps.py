@@ -21,24 +21,25 @@ from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.state import ROOT
 from honeydue.clients.waiting import wait_until
-from honeydue.config import operation
-from honeydue.config.changes import IMAGES, RELEASE
+from honeydue.config.changes import IMAGES
+from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
 from honeydue.release import smoke_test
 from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import render
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
-from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.rebuild import images, preflight
-from ops.rebuild.plan import Options, Rebuild, describe, use_deployed_release, write_placements
+from ops.rebuild.plan import Options, Rebuild, describe, write_placements
 from ops.rebuild.preflight import Result
+from ops.release.advice import advising, ways_to_proceed
 from ops.release.apply import progress_in
 from ops.terminal import Clock, confirmed, say, url_table, waiting
 from ops.vendors import dns, firewall
@@ -63,9 +64,14 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
     Return False if the operator declines. Raises OpsError if the rebuild is blocked or fails.
     """
     say(f"rebuild, on the stack {stack.name}", "bold")
-    with stack.draft() as draft, variables(**{operation.COMMAND: "rebuild"}):
-        plan = Rebuild(stack, draft, options, reinstall_all)
-        use_deployed_release(plan)
+    history = stack.releases()
+    restore = None if options.from_file else intended(history, "rebuild")
+    operation = with_skips(restore or Deploy(action="rebuild"))
+    # The rebuild changes the cluster before the program runs, so the program must inspect it.
+    with stack.draft() as draft, Live(history).running(operation):
+        if restore:  # The file's digests may belong to another build of the same commit.
+            draft.settings.write({IMAGES: None})
+        plan = Rebuild(stack, draft, options, operation, history, reinstall_all)
         preflight.validate_options(plan)
         if obstacles := _check_and_show(plan):
             _protect_users_meanwhile(plan)
@@ -81,7 +87,8 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
         _divert_traffic_and_claim_stack(plan)
         _allow_this_machine(plan)
         # The lock is stored in the cluster, so it cannot outlast a full rebuild.
-        with nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild"):
+        lock = nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild")
+        with lock, advising(stack):
             _prepare(plan)
             _apply(plan)
     return True
@@ -93,7 +100,7 @@ def _check_and_show(plan: Rebuild) -> list[str]:
     Return the names of the checks that block the rebuild.
     """
     results = preflight.run(plan)
-    live = Live(plan.stack.releases()) if plan.new_address else Live.of(plan.stack)
+    live = Live(plan.history) if plan.new_address else Live.of(plan.stack)
     results += _dangers(plan, live)
     if plan.knows_losses:
         say(indent(render([*describe(plan, live)]), "  "))
@@ -103,28 +110,15 @@ def _check_and_show(plan: Rebuild) -> list[str]:
 
 
 def _dangers(plan: Rebuild, live: Live) -> list[Result]:
-    found = [*dangers(plan.release_plan(live)), *preflight.other_dangers(plan)]
+    release = plan.release_plan(live)
+    found = [*dangers(release), *preflight.other_dangers(plan)]
     if plan.options.allow_danger or not found:
         return [Result("DANGER", OpsError(danger.text)) for danger in found]
-    fix = f"to proceed anyway: {plan.command(allow_danger=True)}"
-    if live.history.unfinished and not plan.uses_the_file:
-        fix = "\n       ".join([*_from_file_advice(plan, live), fix])
-    fixes = [""] * (len(found) - 1) + [fix]
+    fixes = [""] * (len(found) - 1) + [ways_to_proceed(plan.stack, release, found, plan.command())]
     return [
         Result("DANGER", OpsError(danger.text, fix), blocks=True)
         for danger, fix in zip(found, fixes, strict=True)
     ]
-
-
-def _from_file_advice(plan: Rebuild, live: Live) -> Iterator[str]:
-    """Yield advice on keeping an unfinished deploy's settings, with or without its commit."""
-    settings, command = plan.stack.settings, plan.command(from_file=True)
-    yield f"to apply {settings.file.name} instead of the deployed release: {command}"
-    commit = settings.get(RELEASE)
-    deployed = live.history.deployed
-    if deployed and deployed.commit and deployed.commit != commit:
-        restore = commands.pulumi(f"config set {RELEASE} {deployed.commit}")
-        yield f"  that also deploys {commit}; to keep the deployed commit, first run: {restore}"
 
 
 def _confirm(plan: Rebuild) -> bool:
@@ -205,11 +199,10 @@ def _require_exclusive_access(plan: Rebuild) -> None:
     stack, force = plan.stack, plan.options.break_lock
     if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
         break_cluster_lock(stack, force=force)
-    history = stack.releases()  # Still cached from when the plan was shown.
     break_pulumi_lock(stack, force=force)
     stack.backend.forget()
-    if stack.releases().deployed != history.deployed:
-        raise OpsError("a release was deployed since the plan was shown", "rerun the command")
+    if stack.releases().revisions != plan.history.revisions:
+        raise OpsError("the stack has been modified since the plan was shown", "rerun the command")
 
 
 def _allow_this_machine(plan: Rebuild) -> None:
@@ -322,16 +315,14 @@ def _apply(plan: Rebuild) -> None:
         if line := progress_in(event):
             report(line)
 
-    # The deployed release has already migrated its database.
-    skipped = () if plan.uses_the_file else (operation.NO_MIGRATION, operation.NO_BACKUP)
     say(f"Pulumi's log: {plan.draft.engine.log}")
     if plan.to_reinstall:
         clock.say_once("reinstalling servers")
     try:
-        with waiting("Running `pulumi up`") as report, variables(**dict.fromkeys(skipped, "1")):
+        with waiting("Running `pulumi up`") as report:
             plan.draft.engine.up(message="rebuild", on_event=show, quiet=True)
     except UpdateError as error:
-        raise OpsError(error.what, _after_a_failure(plan, error)) from None
+        raise OpsError(error.what, _other_servers(plan, error) or error.fix) from None
     clock.say_once("checking the public URLs")
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")
@@ -341,11 +332,10 @@ def _apply(plan: Rebuild) -> None:
         say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
 
 
-def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
-    """Return advice on how to continue after the rebuild's `pulumi up` has failed.
+def _other_servers(plan: Rebuild, error: UpdateError) -> str:
+    """Suggest other server types and locations if Hetzner failed to create a server, or return "".
 
-    If Hetzner failed to create a server, suggest other server types and locations. That can happen
-    even when the server is listed as in stock.
+    That can happen even when the server is listed as in stock.
     """
     hetzner = plan.stack.settings.hetzner()
     for name, placement in plan.to_order.items():
@@ -353,14 +343,7 @@ def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
             if error.urn.endswith(f"Server::{name}") and not hetzner.server(name):
                 offers = stock.alternatives(placement, hetzner.server_types())
                 return preflight.other_servers(plan, placement, offers)
-    if not error.has_specific_fix and not plan.stack.outputs():
-        # The keys are already replaced, and `ops status` would only advise another rebuild.
-        return (
-            f"to retry: {plan.command(new_keys=False)}\n"
-            f"       If a setting is the cause, correct it, then: "
-            + plan.command(new_keys=False, from_file=True)
-        )
-    return error.fix or commands.ops("status")
+    return ""
 
 
 def _require_healthy(plan: Rebuild) -> None:

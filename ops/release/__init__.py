@@ -1,1 +1,1 @@
-"""The steps of `ops deploy` and `ops rollback`: choose a commit, preview, apply and report."""
+"""The steps of `ops deploy`, `rollback` and `repair`: preview, consent, apply, and advice."""

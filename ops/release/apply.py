@@ -1,4 +1,4 @@
-"""Steps shared by `ops deploy` and `ops rollback`. The Pulumi program performs the rollout."""
+"""Steps shared by `ops deploy`, `rollback` and `repair`. The program performs the rollout."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from honeydue.release import smoke_test
 from honeydue.release.history import History
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
-from ops.pulumi.engine import variables
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
+from ops.release.advice import advising
 from ops.terminal import Clock, say, waiting
 from ops.vendors.inventory import VENDORS
 from ops.vendors.state import pending_types
@@ -52,24 +52,22 @@ def decline(*, dry_run: bool) -> Outcome:
 
 
 @contextmanager
-def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
+def locked(stack: Stack, title: str, seen: Live) -> Iterator[Live]:
     """Hold the cluster lock during the block, so that no other `ops` command can deploy.
 
     `seen` holds the release history and the cluster's drift at the time the plan was shown to the
-    operator. Raises OpsError if either has changed since then.
+    operator. Raises OpsError if either has changed since then, and otherwise yields a current copy.
+
+    If the block fails or is interrupted, the operator is given the next steps.
     """
     with acquire_lock(stack, title):
-        seen.require_unchanged(stack)
+        live = seen.read_again(stack)
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
             # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
-        try:
-            yield
-        except KeyboardInterrupt:
-            rollback = commands.ops("rollback")
-            say(f"Interrupted. Rerun the command to resume, or roll back: {rollback}")
-            raise
+        with advising(stack):
+            yield live
 
 
 def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:
@@ -83,10 +81,7 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
         elif (warning := _warning_in(event)) and warning not in shown:
             clock.say_once(sanitize(warning), "yellow")
 
-    with (
-        waiting("Comparing the settings with the Pulumi state") as describe,
-        variables(**{operation.DANGERS_SHOWN: "1"}),
-    ):
+    with waiting("Comparing the settings with the Pulumi state") as describe:
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
 
@@ -118,7 +113,8 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     if outcome == Outcome.DONE:
         line += "."
     else:
-        line = f"The deploy failed. {line}, the same release as before."
+        is_unchanged = history.current == before.current
+        line = f"The deploy failed. {line}{', the same release as before' * is_unchanged}."
     if history.next_number != before.next_number and history.revisions[-1].verification:
         line += f" {history.revisions[-1].verification}."
     with suppress(OpsError):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from honeydue import commands
 from honeydue.config import services
 from honeydue.config.changes import SERVICES, value
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout
+from honeydue.release.planning.restore import commits_to_set, intended_release
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 
@@ -17,8 +19,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
     """Return the commits to deploy, keyed by the path of their setting.
 
     `wanted` is a commit in the repository of `service`, or of the application if `service` is
-    empty. It defaults to HEAD. A new service that has no commit yet also gets its repository's
-    HEAD.
+    empty. It defaults to HEAD.
     """
     config = stack.settings.written()
     declared = stack.settings.services
@@ -29,7 +30,23 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
     repository = declared[service].repository if service else ""
     built = services.built(declared)
     own = [Checkout(stack.folder, config, one) for one in built if one.repository == repository]
-    commits = _chosen_commits(own, wanted)
+    return _with_new_services(stack, _chosen_commits(own, wanted))
+
+
+def running_commits(stack: Stack) -> dict[str, str]:
+    """Return the commits of the intended release that the stack file does not have, by path."""
+    if not (release := intended_release(stack.releases())):
+        raise OpsError("no release is running yet", f"deploy one: {commands.pulumi('up')}")
+    commits = commits_to_set(stack.settings.written(), release.settings)
+    for path, commit in commits.items():
+        say(f"{path} will be set to {commit}, the running commit.")
+    return _with_new_services(stack, commits)
+
+
+def _with_new_services(stack: Stack, commits: dict[str, str]) -> dict[str, str]:
+    """Add the HEAD of each repository that has no commit in the stack file yet."""
+    config = stack.settings.written()
+    built = services.built(stack.settings.services)
     for checkout in (Checkout(stack.folder, config, one) for one in built):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):
             commits[checkout.commit_setting] = checkout.short("HEAD")

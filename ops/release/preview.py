@@ -9,9 +9,8 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue.config import operation
 from honeydue.release.planning.dangers import Danger
-from ops.pulumi.engine import Step, variables
+from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
 from ops.terminal import say, waiting
@@ -32,7 +31,7 @@ def show_preview(draft: Stack) -> list[Step]:
         if diagnostic and diagnostic.severity == "info" and not diagnostic.urn:
             say(indent(without_marks(diagnostic.message), "  "))
 
-    with waiting("Running `pulumi preview`"), variables(**{operation.DANGERS_SHOWN: "1"}):
+    with waiting("Running `pulumi preview`"):
         planned = draft.engine.preview(quiet=True, on_event=show)
     steps = [step for step in planned if step.op.value in _OPERATIONS]
     _show_counts([step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))])

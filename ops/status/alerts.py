@@ -39,9 +39,8 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             yield from _heartbeat(snapshot, snapshot.cluster) if path == ALERTS else ()
         elif is_configured(written, path):
             yield Fact(name, "configured, but not deployed")
-            yield Finding(
-                name, "not deployed", "", consequence, commands.pulumi("up"), critical=False
-            )
+            fix = commands.ops("deploy --settings-only")
+            yield Finding(name, "not deployed", "", consequence, fix, critical=False)
         else:
             yield Fact(name, "not configured" if value(written, path) is None else "off")
 
@@ -61,7 +60,7 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
     for severity in sorted(undelivered.keys() & {"urgent", "warning"}):
         cause = f"the last ping to the Healthchecks URL for {severity} alerts failed"
         configure = commands.pulumi(f"config set --secret --path {ALERTS}.{severity}Url")
-        fix = f"{configure} && {commands.pulumi('up')}"
+        fix = f"{configure} && {commands.ops('deploy --settings-only')}"
         yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
 
 

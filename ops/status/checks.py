@@ -1,6 +1,7 @@
-"""The checks that `ops status` runs. No other command gives advice about production's health.
+"""The checks that `ops status` runs.
 
 To add a check, write a function that yields findings and list it in STACK_CHECKS or CLUSTER_CHECKS.
+If a finding can cause or be caused by another, give it a `Kind`, so that `next_steps` ranks it.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from honeydue.alerts.expiries import expiries
 from honeydue.clients import traffic
 from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding, diagnose, is_one_off, rebuild_images_command
+from honeydue.clients.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
@@ -27,20 +28,19 @@ from honeydue.clients.objects import (
     name_of,
     status_of,
 )
-from honeydue.config import messages, parsing, settings
+from honeydue.config import changes, messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import Drift
-from honeydue.release.history import History
-from honeydue.release.planning.restore import recovery
-from ops.cluster import old_cluster
+from honeydue.release.history import Origin
+from honeydue.release.planning.dangers import missed_changes
+from ops.cluster import losses, old_cluster
+from ops.pulumi.backend import Update
 from ops.status import alerts, schedules, usage
 from ops.status.snapshot import Snapshot, Source
 from ops.vendors import backups, firewall, images
 from ops.vendors.state import pending_types
 
-DNS: Final = "DNS"
-"""The name under which `ops status` reports problems with DNS records."""
 _MAX_DRIFTS: Final = 5
 
 
@@ -69,40 +69,30 @@ def unreachable(source: str, error: OpsError, *, critical: bool = True) -> Findi
 def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
     for source, error in snapshot.errors.items():
         if source is not Source.CLUSTER:
-            yield unreachable(source.value, error, critical=source is not Source.HETZNER)
+            finding = unreachable(source.value, error, critical=source is not Source.HETZNER)
+            yield replace(finding, kind=Kind.ACCESS if source is Source.STATE else Kind.OTHER)
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
-    losses = snapshot.losses
-    cluster_error = snapshot.errors.get(Source.CLUSTER)
-    rebuild = commands.ops("rebuild")
-    if losses and losses.discarded:
-        yield Finding("the cluster", "down", "", str(losses), rebuild)
-    elif losses and losses.keys_missing and losses.servers:
-        cause = f"{losses}. The current backend is {snapshot.stack.backend.url()}"
-        fix = (
-            "log in to the right backend: pulumi login; if the Pulumi state is lost: "
-            "docs/rebuild.md"
-        )
-        yield Finding("Pulumi's state", "empty", "", cause, fix)
-    elif losses and (missing := [*losses.lost, *losses.off]):
-        yield Finding(
-            ", ".join(missing), "lost" if losses.lost else "off", "", str(losses), rebuild
-        )
-    elif cluster_error:
-        yield _unreachable_cluster(snapshot, cluster_error)
+    found = (
+        [*losses.findings(snapshot.stack, snapshot.losses or losses.Losses())]
+        if snapshot.state
+        else []
+    )
+    yield from found
+    if not found and (error := snapshot.errors.get(Source.CLUSTER)):
+        yield _unreachable_cluster(snapshot, error)
 
 
 def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
-    if not snapshot.stack.outputs():
-        cause = "`pulumi up` has not finished creating it. For a new stack, run `ops init` first"
-        return Finding("the cluster", "missing", "", cause, commands.ops("rebuild"))
     cause = "its servers are running" if snapshot.losses else ""
     fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
     if address := firewall.blocked_address(snapshot.stack):
         cause = f"the firewall does not allow this machine ({address})"
         fix = commands.ops("allow-ip")
-    return Finding("the cluster", "no response", error.what, cause, fix, unknown=True)
+    return Finding(
+        "the cluster", "no response", error.what, cause, fix, unknown=True, kind=Kind.ACCESS
+    )
 
 
 def _release(snapshot: Snapshot) -> Iterator[Line]:
@@ -110,49 +100,47 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
     if deployed := history.deployed:
         age = ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
-        if deployed.rollback_to:
-            yield Fact("", f"a rollback to revision {deployed.rollback_to}; see `ops releases`")
+        if (source := history.source_of(deployed)) != deployed:
+            yield Fact("", f"it restored revision {source.number}; see `ops releases`")
     if snapshot.running_command:
         yield Fact("in progress", str(snapshot.running_command))
-    elif _needs_recovery(history):
-        yield _unfinished_release(history)
-    elif finding := _unfinished_run(snapshot):
-        yield finding
+    elif not history.attempts:  # Otherwise `next_steps` reports the unfinished revision.
+        yield from _unfinished_update(snapshot)
 
 
-def _needs_recovery(history: History) -> bool:
-    return bool(history.deployed and history.unfinished)
+def _unfinished_update(snapshot: Snapshot) -> Iterator[Finding]:
+    last = next((run for run in snapshot.updates if _changes_the_state(run)), None)
+    if pending_types(snapshot.state) or (
+        last and last.kind == "update" and last.result == "failed"
+    ):
+        cause = "the update failed or was interrupted, so it may be only partly applied"
+        yield Finding("a Pulumi update", "unfinished", "", cause, "", False, kind=Kind.UNFINISHED)
+    elif last and last.kind == "refresh":
+        cause = "it recorded drift in the Pulumi state, and no update has reverted that drift yet"
+        yield Finding(
+            "`pulumi refresh`", "not applied", "", cause, "", unknown=True, kind=Kind.DRIFT
+        )
 
 
-def _unfinished_release(history: History) -> Finding:
-    last = history.unfinished[-1]
-    cause = "; ".join(last.notes) or "it is still running, was interrupted, or has failed"
-    title = f"the release of {last.commit or 'new settings'}"
-    if last.rollback_to:
-        title = f"the rollback to revision {last.rollback_to}"
-    fix = recovery(history)
-    return Finding(title, "unfinished", "", cause, fix, critical=False, unfinished_run=True)
+def _changes_the_state(run: Update) -> bool:
+    is_refresh = run.kind == "refresh"
+    return run.kind == "update" or (is_refresh and bool({*(run.resource_changes or ())} - {"same"}))
 
 
-def _unfinished_run(snapshot: Snapshot) -> Finding | None:
-    cause = "the update failed or was interrupted, so it may be only partly applied"
-    fix = commands.ops("repair")
-    unfinished = Finding(
-        "a Pulumi update", "unfinished", "", cause, fix, critical=False, unfinished_run=True
-    )
-    if pending_types(snapshot.state):
-        return unfinished
-    for run in snapshot.updates:
-        if run.kind == "update":
-            return unfinished if run.result == "failed" else None
-        if run.kind == "refresh" and {*(run.resource_changes or ())} - {"same"}:
-            cause = (
-                "it recorded drift in the Pulumi state, and no `pulumi up` has reverted that "
-                "drift yet"
-            )
-            fix = commands.pulumi("up")
-            return Finding("`pulumi refresh`", "not applied", "", cause, fix, unknown=True)
-    return None
+def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
+    """Report the settings in which the stack file differs from production."""
+    history, stack = snapshot.history, snapshot.stack
+    if not history.current:
+        return
+    file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
+    if not (paths := [*map(changes.short_name, changes.difference(history.config, file))]):
+        return
+    cause = f"the next deploy will change {', '.join(paths[:5])}{' …' * (len(paths) > 5)}"
+    fix = f"to review the changes: {commands.pulumi('preview')}"
+    for revision, _ in [*missed_changes(history, file, Origin.of(stack.folder))][:1]:
+        cause += f", and revert revision {revision.number} by {revision.user}"
+        fix = commands.git("pull")
+    yield Finding(stack.settings.file.name, "differs from production", "", cause, fix, False)
 
 
 def _move(snapshot: Snapshot) -> Iterable[Line]:
@@ -191,27 +179,10 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             yield Finding(result.url, "no response", result.error, cause, fix)
         elif result.error:
             by_pod = result.reached_cluster and result.status != 404
-            fix = _service_fix(result.service_name, snapshot) if by_pod else commands.ops("repair")
-            yield Finding(result.url, "fails", "", result.error, fix)
-
-
-def _service_fix(service: str, snapshot: Snapshot) -> str:
-    history = snapshot.history
-    if _needs_recovery(history):
-        return recovery(history)
-    if service in snapshot.services and _is_the_release_new(history):
-        return commands.ops("rollback")
-    return commands.ops(f"logs {service}")
-
-
-def _is_the_release_new(history: History) -> bool:
-    """Return True if the last deploy is recent enough to suggest a rollback as a fix.
-
-    The deploy must be under a day old, and be neither the stack's first deploy nor a rollback.
-    """
-    if len(history.targets) < 2 or history.targets[-1].rollback_to:
-        return False
-    return datetime.now(UTC) - datetime.fromisoformat(history.targets[-1].time) < timedelta(days=1)
+            finding = Finding(
+                result.url, "fails", "", result.error, "", service=result.service_name
+            )
+            yield replace(finding, kind=Kind.RELEASE if by_pod else Kind.ROUTE)
 
 
 # Checks that need the cluster
@@ -224,22 +195,23 @@ def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     if plan and not _is_in_maintenance(snapshot):
         cause = f"it started {ago(plan.began)} and has not finished"
         fix = commands.ops(f"nodes {plan.command}")
-        yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix)
+        yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix, kind=Kind.NODE)
 
 
 def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    losses = snapshot.losses
+    lost = snapshot.losses
     in_maintenance = snapshot.maintenance.steps if snapshot.maintenance else ()
     for node in snapshot.nodes:
         if node.name in in_maintenance:
             continue
-        if node.problem and not losses:
+        if node.problem and not lost:
             cause = "could not check with Hetzner whether its server exists"
-            yield Finding(node.name, "unhealthy", node.problem, cause, "")
-        elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
+            fix = f"to take it out of DNS: {commands.ops('rebuild')}"
+            yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
+        elif node.problem and lost and node.name not in (*lost.lost, *lost.off):
             cause = "its server is running, but K3s is not working on it"
             fix = commands.ops(f"nodes replace {node.name}")
-            yield Finding(node.name, "unhealthy", node.problem, cause, fix)
+            yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
             cause = "no new pods will be scheduled on it"
@@ -276,7 +248,6 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
             log=last_log_lines(cluster, finding.pods[0], mask)
             if finding.critical and finding.pods
             else (),
-            fix=_service_fix(finding.about, snapshot) if finding.blames_release else finding.fix,
             critical=finding.critical and not _is_in_maintenance(snapshot),
         )
 
@@ -293,7 +264,15 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
             deployment.to_dict(), pods, datetime.now(UTC)
         ):
             fix = f"{health.KUBECTL} describe deployment {name}"
-            yield Finding(name, "unavailable", "", "none of its pods is ready", fix)
+            yield Finding(
+                name,
+                "unavailable",
+                "",
+                "none of its pods is ready",
+                fix,
+                kind=Kind.POD,
+                service=name,
+            )
 
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
@@ -316,35 +295,31 @@ def _failing_services(snapshot: Snapshot, logged: Sequence[health.Request]) -> I
         counts = health.Counts.of(traffic.served_by(pods, logged))
         if health.users_get_errors(counts):
             cause = f"{counts} in the last five minutes"
-            yield Finding(service, "users get errors", "", cause, _service_fix(service, snapshot))
+            yield Finding(
+                service, "users get errors", "", cause, "", kind=Kind.RELEASE, service=service
+            )
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     running = snapshot.running_command
     if running and running.is_local:
         return
-    fix = _fix_for_drift(snapshot)
     # A command on another machine, or a Pulumi update, may still be changing these objects.
     may_be_changing = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
     for drift in drifts[:_MAX_DRIFTS]:
-        finding = _drifted(drift)
-        yield replace(finding, fix=fix, unknown=may_be_changing)
-        if finding.critical:
-            fix = ""
+        yield replace(_drifted(drift), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:
         yield Finding(
-            f"{len(more)} more objects", "out of sync", "", "", "", unknown=may_be_changing
+            f"{len(more)} more objects",
+            "out of sync",
+            "",
+            "",
+            "",
+            unknown=may_be_changing,
+            kind=Kind.DRIFT,
         )
-
-
-def _fix_for_drift(snapshot: Snapshot) -> str:
-    if snapshot.running_command:
-        return "wait for the running command; if it was killed, rerun it with --break-lock"
-    return (
-        recovery(snapshot.history) if _needs_recovery(snapshot.history) else commands.ops("repair")
-    )
 
 
 def _drifted(drift: Drift) -> Finding:
@@ -357,8 +332,9 @@ def _drifted(drift: Drift) -> Finding:
     elif drift.is_manual:
         cause += ". This was a manual change, which the suggested fix will revert"
         if drift.adoption:
-            cause += f"; to keep it instead, run `{drift.adoption}`, then deploy a working release"
-    return Finding(drift.name, _symptom(drift), "", cause, "", critical=not is_harmless)
+            deploy = commands.ops("deploy --settings-only")
+            cause += f"; to keep it instead, run `{drift.adoption} && {deploy}`"
+    return Finding(drift.name, _symptom(drift), "", cause, "", not is_harmless, kind=Kind.DRIFT)
 
 
 def _symptom(drift: Drift) -> str:
@@ -389,7 +365,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         return
     if changed := planned.items() - names.items():
         cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
-        yield Finding(DNS, "changed", "", cause, _fix_for_drift(snapshot))
+        yield Finding("DNS", "changed", "", cause, "", kind=Kind.DRIFT)
 
 
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
@@ -411,7 +387,7 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     for image in missing:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "this image is no longer in the registry, so new nodes cannot pull it"
-        yield Finding(name, "image is missing", "", cause, rebuild_images_command(), critical=False)
+        yield Finding(name, "image is missing", "", cause, commands.ops("rebuild"), critical=False)
 
 
 def _warnings_and_expiries(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -447,20 +423,21 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
             yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 
 
-# Ordered by which fix to try first. For example, a lost server explains a pod that does not start.
+# Findings of the same kind and urgency are listed in this order.
 STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
     "the servers": _servers,
     "the release": _release,
     "the move": _move,
     "the settings": _secrets,
+    "the stack file": _stack_file,
     "alerts": alerts.check,
     "the database's backups": _database,
 }
 CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
     "the maintenance": _maintenance,
     "nodes": _nodes,
-    DNS: _records,
+    "DNS": _records,
     "objects": _drift,
     "`ops run` pods": _one_off_pods,
     "pods": _pods,

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from lightkube.resources.apps_v1 import DaemonSet, Deployment
 
 from honeydue.clients import urls
-from honeydue.clients.diagnosis import Fact, Finding
+from honeydue.clients.diagnosis import Fact, Finding, Kind
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import annotation, filled, in_app_namespace, name_of
@@ -21,7 +21,9 @@ from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
 from honeydue.errors import OpsError
-from honeydue.release.planning.restore import recovery
+from honeydue.release.planning.advice import NEXT_LINE
+from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revision
+from ops.cluster.consent import Live
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
@@ -33,7 +35,7 @@ _BUILT_IN_WORKLOADS: Final = ("redis", "traefik")
 
 @dataclass(frozen=True)
 class Status:
-    """The result of all checks. Critical findings come first."""
+    """The result of all checks. The finding to act on comes first."""
 
     product: str
     stack: str
@@ -59,8 +61,10 @@ def read(stack: Stack) -> Status:
     """
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
-    findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
-    findings = _keep_root_cause_fixes(findings, snapshot)
+    found = [line for line in lines if isinstance(line, Finding)]
+    situation = Live(snapshot.history).situation(stack, found)
+    is_busy = bool(snapshot.running_command)
+    findings = with_advice(replace(situation, drifts=snapshot.drifts, is_busy=is_busy))
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
     facts += _overview(snapshot)
@@ -93,42 +97,26 @@ def _run_checks(snapshot: Snapshot) -> list[Line]:
         return [line for lines in pool.map(run, ready, ready.values()) for line in lines]
 
 
-def _urgency(finding: Finding) -> tuple[bool, bool]:
-    return not finding.critical, finding.unknown
+def with_advice(situation: Situation) -> list[Finding]:
+    """Return the findings in the order to read them, with the next steps as the root cause's fix.
 
-
-def _keep_root_cause_fixes(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
-    """Remove the suggested fix from problems that are only symptoms of another problem.
-
-    If a node or service is broken, the operator should fix that, not the resulting pod and URL
-    errors. The advice to resume an unfinished `pulumi up` is then removed too, because resuming
-    could finish rolling out a bad release. While all nodes are healthy, the advice to recover from
-    a failed release is always shown once, because that release may have caused any other problem.
+    While a server or a node is down, the fixes of individual pods are omitted.
     """
-    effects, causes = _effects_and_causes(snapshot)
-    explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
-    required = set() if explained else {recovery(snapshot.history)}
-    result = []
-    for finding in findings:
-        is_symptom = explained and (finding.about in effects or finding.unfinished_run)
-        keeps_fix = finding.fix in required or not is_symptom
-        result.append(finding if keeps_fix else replace(finding, fix=""))
-        required.discard(finding.fix)
-        explained |= finding.critical and finding.about in causes
-    return result
+    cause, advice = next_steps(situation)
+    findings = [*unfinished_revision(situation), *situation.findings]
+    others = sorted((one for one in findings if one != cause), key=_urgency)
+    if not cause:
+        return others
+    if cause.kind <= Kind.NODE:
+        others = [replace(one, fix="") if one.kind is Kind.POD else one for one in others]
+    first = replace(cause, fix=advice.render())
+    if cause.critical or cause.kind is Kind.UNFINISHED:
+        return [first, *others]
+    return sorted([first, *others], key=_urgency)
 
 
-def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
-    """Return two sets of names, used to tell symptoms from root causes.
-
-    The first has the services and URLs, which may fail because something else is broken. The second
-    has the possible causes: services, DNS, nodes and drifted Kubernetes objects.
-    """
-    long_running = (name for name, service in snapshot.services.items() if not service.schedule)
-    services = {*_services(snapshot), *long_running}
-    effects = services | {result.url for result in snapshot.url_results}
-    causes = services | {checks.DNS} | {node.name for node in snapshot.nodes}
-    return effects, causes | {drift.name for drift in snapshot.drifts}
+def _urgency(finding: Finding) -> tuple[bool, bool, Kind]:
+    return not finding.critical, finding.unknown, finding.kind
 
 
 def _overview(snapshot: Snapshot) -> list[Fact]:
@@ -199,7 +187,7 @@ def explain(finding: Finding) -> str:
     """Format a finding: the problem, its cause and its fix."""
     lines = [("detail", finding.message), *(("log", f"| {line}") for line in finding.log)]
     lines += [("cause", finding.cause)]
-    first, *others = finding.fix.split("\n       ")
+    first, *others = finding.fix.split(NEXT_LINE)
     lines += [("fix", first), *(("", line) for line in others)]
     indented = [f"    {name:<6} {sanitize(text)}" for name, text in lines if text]
     return "\n".join(

@@ -14,11 +14,13 @@ from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 
+from honeydue.application import rollout
 from honeydue.clients import urls
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import Objects
 from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
+from honeydue.clients.objects import in_app_namespace
 from honeydue.config.services import Services
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
@@ -113,6 +115,8 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     }
     snapshot.nodes = [*(missing | cluster.nodes()).values()]
     snapshot.objects = _read_objects(cluster)
+    own = filter(in_app_namespace, snapshot.objects.deployments)
+    snapshot.history = snapshot.history.with_live(rollout.live_revisions(own))
     snapshot.operation = current(cluster)
     try:
         snapshot.maintenance = unfinished(cluster)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -17,7 +18,7 @@ from lightkube.resources.core_v1 import Pod, Service
 from honeydue import commands, health
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.diagnosis import Finding
+from honeydue.clients.diagnosis import Finding, Kind
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
@@ -70,7 +71,9 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
         command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
         done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
         if info := health.read_redis_info(done.stdout.decode(errors="replace")):
-            yield from map(Finding.of, health.redis_problems(info, info))
+            for problem in health.redis_problems(info, info):
+                kind = Kind.POD if problem.urgent else Kind.OTHER
+                yield replace(Finding.of(problem), kind=kind, service=REDIS.name)
         else:
             cause = "it did not respond to INFO"
             yield Finding(

@@ -14,10 +14,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.clients.state import SECRET
-from honeydue.config.changes import Change, applied, short_name
+from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
 from honeydue.release import store
-from honeydue.release.history import Revision, signature
+from honeydue.release.history import Origin, Revision, timestamp
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -195,11 +195,13 @@ def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
         action="infrastructure",
         status="pending",
         changed=tuple(map(short_name, change)),
-        **signature(),
+        time=timestamp(),
+        user=Origin.of(stack.folder).user,
     )
     sequence = store.next_sequence(stack.backend.state()["resources"])
-    encoded = store.encode(history.appended(revision).succeeded(), sequence)
-    return {**encoded, "releases": _secret(encoded["releases"])}
+    replaced = {path: value(history.infrastructure, path) for path in change}
+    encoded = store.encode(history.appended(revision, replaced).succeeded(), sequence)
+    return encoded | {key: _secret(encoded[key]) for key in store.SECRET_FIELDS}
 
 
 def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:

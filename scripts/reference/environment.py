@@ -27,6 +27,8 @@ _STANDARD: Final = {
     "PULUMI_BACKEND_URL": "Pulumi's state backend. Default: the one chosen with `pulumi login`.",
     "BUILDX_BUILDER": "The Docker Buildx builder for images. Default: a dedicated builder.",
     "DOCKER_HOST": "The address of the Docker daemon. Default: the local socket.",
+    "GITHUB_ACTIONS": "Set by Gitea Actions. All jobs of a runner then count as one clone of this"
+    " repository, when a deploy checks for a stale stack file.",
     "NO_COLOR": "Disables colored output.",
     "XDG_STATE_HOME": "Logs and other local files are stored in its subdirectory `honeydue`."
     " Default: `~/.local/state`.",

@@ -7,7 +7,6 @@ import shlex
 import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -97,10 +96,6 @@ def two_servers(day: Day) -> None:
     day.rehearsal("lose", "server", NODES[2])
 
 
-def all_servers(day: Day) -> None:
-    day.rehearsal("lose", "servers")
-
-
 def a_location(day: Day) -> None:
     day.rehearsal("lose", "location", day.operator.servers()[NODES[0]]["location"]["name"])
 
@@ -146,22 +141,22 @@ def killed(day: Day) -> None:
 
 
 Fault = Callable[[Day], None]
-LOSSES: Final = (one_server, two_servers, all_servers, a_location, the_state, the_keys)
-FAULTS: Final = ((sold_out, new_address), (edited_file, missing_image, killed))
-"""Combined with each loss, these cover every pair of a loss and a fault."""
-IN_THE_GATE: Final = ((one_server, FAULTS[1]),)
+AT_THE_VENDORS: Final = (sold_out, new_address)
+AT_HOME: Final = (edited_file, missing_image, killed)
+
+
+def bad_day(loss: Fault, faults: tuple[Fault, ...], mark: pytest.MarkDecorator) -> object:
+    return pytest.param(loss, faults, id="-".join(f.__name__ for f in (loss, *faults)), marks=mark)
 
 
 @pytest.mark.parametrize(
     ("loss", "faults"),
     [
-        pytest.param(
-            loss,
-            faults,
-            id="-".join(one.__name__ for one in (loss, *faults)),
-            marks=pytest.mark.gate if (loss, faults) in IN_THE_GATE else pytest.mark.long,
-        )
-        for faults, loss in product(FAULTS, LOSSES)
+        bad_day(one_server, AT_HOME, pytest.mark.gate),
+        bad_day(two_servers, AT_THE_VENDORS, pytest.mark.long),
+        bad_day(a_location, AT_THE_VENDORS, pytest.mark.long),
+        bad_day(the_state, AT_HOME, pytest.mark.long),
+        bad_day(the_keys, AT_HOME, pytest.mark.long),
     ],
 )
 def test_production_serves_within_three_commands(

@@ -127,7 +127,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
     for line in (line for line in LINES if line not in SERVICE_LINES):
         folder = tmp_path if line.startswith("ops") else operator.checkout
-        typed = re.sub("^(ops deploy|ops rollback|pulumi up)$", r"\1 --yes", line)
+        typed = re.sub("^(ops deploy( --settings-only)?|ops rollback)$", r"\1 --yes", line)
         typed = re.sub("^make", f"HOME={tmp_path} make -o .venv/.set-up", typed)
         typed = re.sub("^kubectl", f"KUBECONFIG={kubeconfig} kubectl", typed)
         if line.endswith(" -f"):
@@ -227,7 +227,9 @@ def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) 
     server.admin("SELECT pg_reload_conf()")
     assert result.code == 0, result.text
     assert "database: store" in result.out
-    assert re.search(r"ago .* before \w{7}\n.* manual", operator.must(*OPS, "database"))
+    assert re.search(
+        r"ago .* before revision \d+ \(\w{7}\)\n.* manual", operator.must(*OPS, "database")
+    )
 
 
 def test_one_backup_runs_at_a_time(operator: Operator) -> None:

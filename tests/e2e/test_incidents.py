@@ -54,8 +54,7 @@ def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: 
     paste(operator, "fix +(ops .*)", output_of(operator, *OPS, "status", code=1))
     assert available(operator, "worker") == 1
     _, targeted, infrastructure, repair = operator.revisions()
-    assert targeted["resources"] == ["hcloud:Firewall nodes-firewall"]
-    assert infrastructure["changed"] == ["operator.sshCidrs"]
+    assert targeted["changed"] == infrastructure["changed"] == ["operator.sshCidrs"]
     assert (repair["action"], repair["reverted"]) == ("repair", ["worker"])
 
 
@@ -94,7 +93,8 @@ def test_a_restore_to_another_server_recovers_the_data_and_switches_backups_and_
 
     earlier = migrations(operator)
     operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "SET", "session", "7")
-    assert "preDeploy of api will run" in paste(operator, r"(?m)^  ((?:pulumi|kubectl) .*)", advice)
+    switch = paste(operator, r"(?m)^  ((?:pulumi|ops|kubectl) .*)", advice)
+    assert "preDeploy of api will run" in switch
     assert migrations(operator) - earlier
     assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"
     login = objects(operator, "secrets")["database-login"]["data"]
@@ -139,8 +139,8 @@ def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_
     assert available(operator, "worker") == 1
     status = output_of(operator, *OPS, "status", code=1)
     assert f"ops database restore {backup}" in status
-    assert "ops rollback" not in failure + status
-    switch = paste(operator, r"(?m)^ +((?:pulumi|ops) .*)", failure)
+    assert not re.search("fix:? +ops", failure + status), "it is the operator's decision"
+    switch = paste(operator, "ops database restore .*", failure)
     old_api.unlink()
     paste(operator, r"(?m)^  (pulumi .*)", switch)
     assert templates(operator)["api"]["spec"]["containers"][0]["image"] == image

@@ -35,7 +35,9 @@ def pull(checkout: Path) -> None:
     subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=REPOSITORY, check=True)
 
 
-def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(operator: Operator) -> None:
+def test_an_upgrade_restarts_only_the_heartbeat_and_keeps_the_rollback_targets(
+    operator: Operator,
+) -> None:
     def production() -> object:
         keys = operator.output("adminKubeconfig")
         vendors = operator.servers(), operator.fake_state("cloudflare")["records"]
@@ -47,7 +49,7 @@ def test_an_upgrade_changes_nothing_and_keeps_the_rollback_targets(operator: Ope
     before = production()
 
     pull(operator.checkout)
-    assert operator.changes() == {}
+    assert all("heartbeat" in name for names in operator.changes().values() for name in names)
     with unreachable(operator, "Docker") as shell:
         operator.up(**shell)
     assert production() == before

@@ -7,7 +7,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.config.operation import ROLLBACK
+from honeydue.config.operation import OPERATION, Restore
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
 from tests.support import sample
@@ -83,7 +83,7 @@ def test_a_rollback_calls_no_vendor_api(
     states = [run(change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
         monkeypatch.setattr(app, "respond", requests.append)
-    monkeypatch.setenv(ROLLBACK, "1")
+    monkeypatch.setenv(OPERATION, Restore(action="rollback", revision=1).model_dump_json())
     for state in states:
         after = rerun(monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state)
         for name in ("workloads-api", "infrastructure"):

@@ -16,6 +16,7 @@ def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Pat
     with Stack("prod", tmp_path / "a b").in_advice():
         assert commands.pulumi("config set x y") == f"pulumi -C '{tmp_path}/a b' config set x y"
         assert commands.make("kubeconfig") == f"make -C '{tmp_path}/a b' kubeconfig"
+        assert commands.git("pull") == f"git -C '{tmp_path}/a b' pull"
         assert commands.ops("status") == "ops status"
 
 
@@ -26,12 +27,8 @@ def test_commands_specify_the_stack_if_the_operator_did() -> None:
     assert commands.pulumi("up") == "pulumi up"
 
 
-@pytest.mark.parametrize(
-    ("command", "is_specific"), [("", False), ("status", False), ("rollback", True)]
-)
-def test_an_update_error_recovers_the_programs_fix(command: str, is_specific: bool) -> None:
-    with Stack("staging", Path.cwd(), named=True).in_advice():
-        raised = OpsError("api crashed\n  | panic", command and commands.ops(command))
-        error = UpdateError([("", str(raised))])
-        assert (error.what, error.fix) == (raised.what, raised.fix)
-        assert error.has_specific_fix == is_specific
+@pytest.mark.parametrize("fix", ["", "ops rollback\n       or rerun the deploy to resume it"])
+def test_an_update_error_recovers_the_programs_fix(fix: str) -> None:
+    raised = OpsError("api crashed\n  | panic", fix)
+    error = UpdateError([("", str(raised))])
+    assert (error.what, error.fix) == (raised.what, raised.fix)

@@ -76,7 +76,7 @@ def paste(operator: Operator, pattern: str, text: str) -> str:
     commands = re.findall(pattern, text)
     assert commands, text
     output = ""
-    for command in commands:
+    for command in " && ".join(commands).split(" && "):
         words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
         prompts = command.startswith(("ops", "pulumi up"))
         output += output_of(operator, *words, *(["--yes"] if prompts else []))

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 from unittest import mock
 
-import yaml
+import pytest
 
 from honeydue.config import changes, operation
 from honeydue.k3s import go_yaml
-from honeydue.release.history import Action, History
+from honeydue.release.begin import Inspection
+from honeydue.release.history import History, Origin
+from honeydue.release.planning.plan import Plan
+from ops.cluster.consent import Live
+from ops.cluster.losses import Losses
 from ops.commands.deploy import deploy
 from ops.pulumi.cli import Cli
 from ops.pulumi.engine import Engine
@@ -21,7 +24,7 @@ from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from tests.support.fake_cluster import FakeCluster
-from tests.support.releases import FIRST, End, Production, edited
+from tests.support.releases import FIRST, LAPTOP, End, Production, edited
 
 
 @dataclass
@@ -51,17 +54,21 @@ class FakeEngine(Engine):
 
     def up(self, *_: Any, **__: Any) -> None:
         production = self.fake.production
-        if number := os.environ.get(operation.ROLLBACK):
-            plan = production.plan_rollback(number, code_only=operation.is_set(operation.CODE_ONLY))
-            plan = replace(plan, command=cast("Action", os.environ[operation.COMMAND]))
-        else:
-            plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
+        settings = PlainSettings(self._cli)
+        settings.file = self.settings_file
+        plan = plan_of(production, mock.Mock(settings=settings), self._cli.folder)
         self.changes.append("api")
         self.fake.meanwhile()
         end = self.fake.ends.get(plan.release.commit, "passes")
         self.fake.production = production.run(plan, end)
-        if end.startswith("fails"):
+        if end.startswith(("fails", "times out")):
             raise UpdateError([("", "api: its new pod cannot start")])
+
+
+def plan_of(production: Production, stack: Any, folder: Path) -> Plan:
+    """Return the plan that the program would make for the operation that `ops` has passed."""
+    stack.name, stack.folder = "prod", folder
+    return Live(production.history, Inspection(production.drifts)).plan(stack, operation.current())
 
 
 class FakeStack(Stack):
@@ -99,3 +106,16 @@ class FakeStack(Stack):
 
     def is_as_its_file(self) -> bool:
         return not self.fake.production.plan(self.settings.written()).deploys
+
+
+def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
+    """Return a FakeStack, and fake what the commands would ask of vendors and of the cluster."""
+    stack = FakeStack(folder)
+    monkeypatch.setenv("XDG_STATE_HOME", str(folder))
+    monkeypatch.setattr(Origin, "of", lambda _: LAPTOP)
+    monkeypatch.setattr(Losses, "of", lambda _: Losses())
+    monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
+    monkeypatch.setattr("ops.commands.repair.complete_state", lambda _: None)
+    monkeypatch.setattr("honeydue.release.smoke_test.check_urls", lambda _: [])
+    monkeypatch.setattr("honeydue.release.drift.compare", lambda *_: stack.fake.production.drifts)
+    return stack

@@ -13,18 +13,20 @@ from typing import Any, Final, Literal
 
 from honeydue.config import changes, sides
 from honeydue.config.changes import Config
+from honeydue.config.operation import Deploy, RestoreAction
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.release.drift import Drift
-from honeydue.release.history import History
+from honeydue.release.history import History, Origin
+from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import choose_target, plan_rollback
 from honeydue.release.release import Release
 from tests.support import sample
 from tests.support.sample import EVERYTHING
 
-End = Literal["passes", "fails", "fails halfway", "is killed", "was broken"]
-SIGNATURE: Final = {"user": "anna@laptop", "time": "2026-12-27T03:00:00+00:00"}
+End = Literal["passes", "fails", "fails halfway", "times out", "is killed", "was broken"]
+TIME: Final = "2026-12-27T03:00:00+00:00"
+LAPTOP: Final = Origin("anna@laptop", "/infra")
 USERS: Final = "anna:$2y$05$" + "a" * 53
 PASSWORD: Final = [{"basicAuth": {"secret": "USERS"}}]
 FIRST: Final = changes.applied(
@@ -64,13 +66,20 @@ class Production:
     history: History = field(default_factory=History)
     drifts: tuple[Drift, ...] = ()
 
-    def plan(self, config: Config, **options: Any) -> Plan:
-        return Plan(self.history, settings_of(config), self.drifts, **options)
+    def plan(self, config: Config, origin: Origin = LAPTOP, **options: Any) -> Plan:
+        settings = settings_of(config)
+        return Plan(self.history, settings, Deploy(**options), self.drifts, origin=origin)
 
     def plan_rollback(self, wanted: str | None = None, *, code_only: bool = False) -> Plan:
-        target = choose_target(self.history, wanted)
-        plan = plan_rollback("prod", self.history, target, code_only=code_only)
-        return replace(plan, drifts=self.drifts)
+        operation = restore.choose_rollback(self.history, wanted, code_only=code_only)
+        plan = restore.plan("prod", self.history, operation, {})
+        return replace(plan, drifts=self.drifts, origin=LAPTOP)
+
+    def plan_restore(self, action: RestoreAction, file: Config) -> Plan:
+        operation = restore.intended(self.history, action)
+        assert operation
+        plan = restore.plan("prod", self.history, operation, file)
+        return replace(plan, drifts=self.drifts, origin=LAPTOP)
 
     def run(self, plan: Plan, end: End = "passes") -> Production:
         """Simulate a run. Among the failures, only "fails halfway" rolls out a service."""
@@ -78,7 +87,7 @@ class Production:
             return self
         failing = ("https://api.myhoneydue.com/",) if end == "was broken" else ()
         infrastructure = sides.infrastructure_of(plan.settings.config)
-        history = plan.started(failing, **SIGNATURE)
+        history = plan.started(failing, TIME)
         history = history.model_copy(update={"infrastructure": infrastructure})
         number = history.revisions[-1].number
         if plan.deploys:
@@ -88,11 +97,13 @@ class Production:
             )
         if end == "is killed":
             return replace(self, history=history)
+        if end == "times out":
+            return replace(self, history=history.failed("no response", "platform"))
         if end == "fails":
-            return replace(self, history=history.failed("api crashes"))
+            return replace(self, history=history.failed("a crash", "release", failed_service="api"))
         history = history.with_live([number])
         if end == "fails halfway":
-            history = history.failed("worker crashes")
+            history = history.failed("a crash", "release", failed_service="worker")
         else:
             history = history.with_results(failing_urls=failing).succeeded()
         return Production(history, () if plan.reverts_drift else self.drifts)

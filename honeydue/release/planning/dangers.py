@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
 
 from honeydue import commands
-from honeydue.config import changes
+from honeydue.config import changes, sides
 from honeydue.config.alerts import is_configured
-from honeydue.config.changes import DIRECT_HOST, SERVICES
-from honeydue.release.history import Revision
+from honeydue.config.base import as_text
+from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
+from honeydue.release.history import History, Origin, Revision
+from honeydue.release.planning.advice import Step
 from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import intended_release
 from honeydue.release.release import Release, longest_prefix
+
+_AT_HETZNER: Final = ("operator", "cluster", "k3s", "protect", "hcloudToken")
+"""The settings of the resources that a rollback excludes."""
 
 
 class Danger(NamedTuple):
-    """A risky change. `alternative` explains how to deploy without it, if that is possible."""
+    """A risky change. `alternative` is a way to avoid it, if there is one."""
 
     text: str
-    alternative: str = ""
+    alternative: Step | None = None
 
 
 def dangers(plan: Plan) -> list[Danger]:
@@ -26,7 +32,7 @@ def dangers(plan: Plan) -> list[Danger]:
     history = plan.history
     if not history.current:
         return []
-    found = [*_rolled_back_commits(plan, history.current), *_manual_changes(plan)]
+    found = [*_stale_file(plan), *_unwanted_commits(plan), *_manual_changes(plan)]
     found += _live_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
     for revision in history.live[-1:] if plan.code_only else history.live:
@@ -37,9 +43,53 @@ def dangers(plan: Plan) -> list[Danger]:
         removed = sorted(live.hosts - plan.release.hosts)
         found += (Danger(f"host {host} will be removed") for host in removed)
     found += _removed_safeguards(plan)
-    if plan.rollback_to:
-        found += [*_lost_fixes(plan), *_targeted_changes(plan)]
+    if plan.target:
+        found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
     return [*dict.fromkeys(found)]
+
+
+def _stale_file(plan: Plan) -> Iterator[Danger]:
+    config = plan.settings.config
+    if plan.target:  # Only the infrastructure settings can come from the file.
+        config = sides.with_release(config, plan.history.config)
+    for revision, names in missed_changes(plan.history, config, plan.origin):
+        yield Danger(
+            f"{', '.join(names)} will be reverted, although {revision.user} has applied a change "
+            f"in revision {revision.number}",
+            Step("to get those changes, run this, then rerun the command", commands.git("pull")),
+        )
+
+
+def missed_changes(
+    history: History, config: Config, origin: Origin
+) -> Iterator[tuple[Revision, list[str]]]:
+    """Yield other clones' revisions that this config would revert, with those settings' names.
+
+    Only revisions since this clone's last deploy count. An operator who undoes an older change
+    must have seen it.
+    """
+    deployed = history.config
+    for revision in reversed(history.revisions):
+        is_own = revision.user == origin.user and revision.directory in ("", origin.directory)
+        if is_own and revision.directory and revision.has_succeeded:
+            return
+        names = [
+            changes.short_name(path)
+            for path, old in history.replaced.get(revision.number, {}).items()
+            if _reverts(old, changes.value(deployed, path), changes.value(config, path))
+        ]
+        if names and not is_own:
+            yield revision, names
+
+
+def _reverts(old: Any, current: Any, new: Any) -> bool:
+    """Return True if `new` undoes the change from `old` to `current`, even for one list item."""
+    if all(isinstance(one, list) for one in (old or [], current, new)):
+        changed = [
+            one for one in (*(old or ()), *current) if (one in (old or ())) != (one in current)
+        ]
+        return any((one in new) != (one in current) for one in changed)
+    return as_text(new) == as_text(old) != as_text(current)
 
 
 def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
@@ -49,46 +99,50 @@ def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
             yield Danger(f"the {name} will be removed")
 
 
-def _rolled_back_commits(plan: Plan, deployed: Release) -> Iterator[Danger]:
+def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
+    """Yield the commits that the operator has rolled back, or that would undo a later deploy."""
     rolled_back = plan.history.rolled_back_commits
+    intended = intended_release(plan.history)
+    assert intended
+    alternative = None
+    if not plan.target and rolled_back.isdisjoint(intended.commits.values()):
+        alternative = Step("to deploy only the settings", commands.ops("deploy --settings-only"))
     for name, commit in plan.release.commits.items():
-        if commit not in rolled_back:
-            continue
-        has_own_repository = plan.settings.services[name].repository
-        running = deployed.commits.get(name) if has_own_repository else deployed.commit
-        is_usable = running and running not in rolled_back
-        option = f" --service {name}" if has_own_repository else ""
-        command = commands.ops(f"deploy {running}{option}")
-        yield Danger(
-            f"commit {commit} was rolled back, and will be deployed again",
-            f"to deploy only the settings: {command}" if is_usable else "",
-        )
+        if commit in rolled_back:
+            yield Danger(
+                f"commit {commit} was rolled back, and will be deployed again", alternative
+            )
+        elif commit in plan.older_commits:
+            text = f"commit {commit} is older than {intended.commits[name]}, which will be undone"
+            yield Danger(text, alternative)
 
 
 def _manual_changes(plan: Plan) -> Iterator[Danger]:
-    if plan.command == "repair":  # Reverting them is its purpose.
+    if plan.operation.action == "repair":  # Reverting them is its purpose.
         return
     for drift in plan.reverted_changes:
-        alternative = (
-            drift.adoption and f"to keep {drift.name} as it is, first run: {drift.adoption}"
-        )
-        yield Danger(f"a manual change to {drift.name} will be reverted: {drift}", alternative)
+        keep = Step(f"to keep {drift.name} as it is, first run", drift.adoption)
+        if plan.target:  # A restore would ignore the setting.
+            deploy = commands.ops("deploy --settings-only")
+            keep = Step(f"to keep {drift.name} as it is", f"{drift.adoption} && {deploy}")
+        text = f"a manual change to {drift.name} will be reverted: {drift}"
+        yield Danger(text, keep if drift.adoption else None)
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:
-    """Yield warnings about emergency fixes that will not be in effect after a rollback.
+    """Yield warnings about emergency fixes that will not be in effect after a restore.
 
-    There are two cases. A failed deploy overwrote a manual change in the cluster, and the rollback
+    There are two cases. A failed deploy overwrote a manual change in the cluster, and the restore
     will not bring that change back. Or the operator stopped a service with `replicas: 0`, and the
-    rollback will start the service again.
+    restore will start the service again.
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
         names = sorted({*revision.reverted} - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
-                f"{revision} reverted a manual change to {', '.join(names)}. The rollback will "
-                "not restore that change"
+                f"{revision} reverted a manual change to {', '.join(names)}, which will not "
+                "be brought back"
             )
     for name in plan.settings.services:
         if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:
@@ -96,12 +150,20 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
 
 
 def _targeted_changes(plan: Plan) -> Iterator[Danger]:
-    for revision in reversed(plan.history.revisions):
+    for revision in reversed(plan.history.revisions) if plan.is_rollback else ():
         if revision.action != "targeted":
             break
-        for name in revision.resources:
-            if not name.startswith("hcloud:"):  # A rollback excludes Hetzner's resources.
-                yield Danger(f"the `pulumi up --target` change to {name} will be reverted")
+        for name in revision.changed:
+            if not name.startswith(_AT_HETZNER):
+                yield Danger(f"any `pulumi up --target` change to {name} will be reverted")
+
+
+def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
+    for last in plan.history.unfinished[-1:]:
+        settings = plan.history.release_of(last).settings
+        is_from_file = last.action == plan.operation.action == "rebuild" and not last.rollback_to
+        if is_from_file and changes.difference(settings, plan.release.settings):
+            yield Danger("the settings of an unfinished `ops rebuild --from-file` will be reverted")
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
@@ -112,7 +174,7 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
     valid again.
     """
     names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
-    passwords = tuple(f"{changes.SECRETS}.{name}" for name in names)
+    passwords = tuple(f"{SECRETS}.{name}" for name in names)
     for revision in plan.history.unfinished:
         yield from _returning_secrets(plan, revision, passwords)
 
@@ -121,11 +183,19 @@ def _returning_secrets(plan: Plan, live: Revision, paths: tuple[str, ...]) -> It
     history = plan.history
     used = (one for one in history.revisions if one.has_succeeded or one.went_live)
     earlier = history.releases_of(one for one in used if one.number < live.number)
-    changed = changes.difference(history.release_of(live).settings, plan.release.settings)
-    for path, new in changed.items():
-        is_a_secret = path.startswith(paths) and new is not None
-        if is_a_secret and any(changes.value(old.settings, path) == new for old in earlier):
+    for path, new in _new_values(history.release_of(live).settings, plan.release.settings):
+        if path.startswith(paths) and any(
+            changes.value(old.settings, path) == new for old in earlier
+        ):
             yield Danger(f"{changes.short_name(path)} will return to an earlier value")
+
+
+def _new_values(live: Config, wanted: Config) -> Iterator[tuple[str, Any]]:
+    """Yield the settings that get a value, except secrets that only get another name."""
+    in_use = (live.get(SECRETS) or {}).values()
+    for path, new in changes.difference(live, wanted).items():
+        if new is not None and (changes.value(live, path) or new not in in_use):
+            yield path, new
 
 
 def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
@@ -139,7 +209,7 @@ def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
         yield Danger(
             f"only one of the two database hosts will change: the application will use "
             f"{new_server}, but backups and migrations will use {new_direct}",
-            f"if the servers differ, change both honeydue:database.host and {DIRECT_HOST}",
+            Step(f"if the servers differ, change both honeydue:database.host and {DIRECT_HOST}"),
         )
 
 

@@ -2,48 +2,57 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
 from honeydue.config import changes, services, sides
 from honeydue.config.images import Digests
+from honeydue.config.operation import Deploy, Operation, Restore
 from honeydue.config.parsing import read_services
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 from honeydue.health import Counts
 from honeydue.release.drift import Drift
-from honeydue.release.history import Action, History, Revision
+from honeydue.release.history import History, Origin, Revision
 from honeydue.release.release import Release
 
 
 @dataclass(frozen=True)
 class Plan:
-    """What one Pulumi run will do: whether it deploys, backs up, migrates and verifies.
-
-    config/operation.py describes the options, such as `no_backup`.
-    """
+    """What one Pulumi run will do: whether it deploys, backs up, migrates and verifies."""
 
     history: History
     settings: Settings
+    operation: Operation = field(default_factory=Deploy)
     drifts: Sequence[Drift] = ()
     built: Digests = field(default_factory=dict)
     """The digests of this deploy's container images. Empty until they are built."""
-    command: Action | None = None
-    """The `ops` command that started this Pulumi run, or None for an ordinary deploy."""
-    rollback_to: Revision | None = None
-    code_only: bool = False
-    no_backup: bool = False
-    no_migration: bool = False
-    no_verify: bool = False
+    origin: Origin = field(default_factory=Origin)
+    older_commits: Collection[str] = ()
+    """The commits to deploy that are ancestors of those in the intended release."""
+
+    @property
+    def target(self) -> Revision | None:
+        """The revision that a restore returns to. None in a deploy."""
+        if isinstance(self.operation, Restore):
+            return self.history.revision(self.operation.revision)
+        return None
+
+    @property
+    def is_rollback(self) -> bool:
+        return isinstance(self.operation, Restore) and self.operation.is_rollback
+
+    @property
+    def code_only(self) -> bool:
+        return isinstance(self.operation, Restore) and bool(self.operation.settings_from)
 
     @cached_property
     def release(self) -> Release:
-        if self.rollback_to:
-            return Release.of(self.settings, self.settings.images)
-        known = self.history.known_digests(self.settings)
-        if self.command == "rebuild":  # The rebuild has verified or rebuilt these images.
+        known = {} if self.target else self.history.known_digests(self.settings)
+        # A restore pins its images in the settings, and a rebuild has verified or rebuilt them.
+        if self.operation.action != "deploy":
             known |= self.settings.images
         return Release.of(self.settings, known | self.built)
 
@@ -53,7 +62,7 @@ class Plan:
 
     @cached_property
     def deploys(self) -> bool:
-        """True if this Pulumi run deploys or rolls back the application.
+        """True if this Pulumi run deploys or restores a release.
 
         False if it changes only the infrastructure, or nothing.
         """
@@ -101,7 +110,7 @@ class Plan:
 
         A job runs if its image, command or database has changed since the last successful deploy.
         """
-        if self.rollback_to or self.no_migration:
+        if self.operation.no_migration:
             return []
         current = self.history.current
         deployed_jobs = services.pre_deploy_jobs(self.deployed_services)
@@ -111,7 +120,7 @@ class Plan:
 
     @property
     def takes_a_backup(self) -> bool:
-        if self.no_backup or self.rollback_to or not self.settings.database.backups:
+        if self.operation.no_backup or not self.settings.database.backups:
             return False
         return bool(self.migrations) or self._may_migrate_on_startup
 
@@ -131,7 +140,7 @@ class Plan:
 
     @property
     def reverts_drift(self) -> bool:
-        return self.deploys or self.command in ("rollback", "repair")
+        return self.deploys or self.operation.action in ("rollback", "repair")
 
     @property
     def reverted_changes(self) -> list[Drift]:
@@ -153,8 +162,8 @@ class Plan:
     @property
     def verify_seconds(self) -> int:
         """How long to watch new pods for crashes and errors. 0 disables this and the canary."""
-        is_skipped = self.no_verify or self.command == "rebuild" or not self.deploys
-        return 0 if is_skipped else self.settings.verify_seconds
+        is_skipped = self.operation.no_verify or self.operation.action == "rebuild"
+        return 0 if is_skipped or not self.deploys else self.settings.verify_seconds
 
     @property
     def canary(self) -> str | None:
@@ -170,7 +179,7 @@ class Plan:
 
     @property
     def _is_new_release(self) -> bool:
-        return self.changes_the_release and not self.rollback_to
+        return self.changes_the_release and not self.target
 
     @property
     def affects_the_schema(self) -> bool:
@@ -214,45 +223,52 @@ class Plan:
 
         False if it changes no setting, resumes no unfinished run and reverts no drift.
         """
-        if self.deploys or self.changes or self.command == "rebuild":
+        if self.deploys or self.changes or self.operation.action == "rebuild":
             return True
         reverts = self.reverts_drift and self.drifts
-        return bool(reverts) or not self.history.revisions[-1].has_succeeded
+        return bool(reverts or self.history.attempts)
 
-    def started(self, failing_now: Sequence[str], *, time: str, user: str) -> History:
+    def started(self, failing_now: Sequence[str], time: str) -> History:
         """Return the release history with a new `pending` revision for this Pulumi run."""
+        action = self.operation.action
         revision = Revision(
             number=self.history.next_number,
             time=time,
-            user=user,
-            action=self.command or ("deploy" if self.deploys else "infrastructure"),
+            user=self.origin.user,
+            directory="" if self.target else self.origin.directory,
+            action="infrastructure" if action == "deploy" and not self.deploys else action,
             status="pending",
+            phase="infrastructure",
             changed=tuple(map(changes.short_name, self.changes)),
-            rollback_to=self.rollback_to.number if self.rollback_to else None,
+            rollback_to=self.target.number if self.target else None,
             code_only=self.code_only,
             reverted=tuple(drift.name for drift in self.reverted_changes),
             failing_before=self.failing_before(failing_now),
         )
-        history = self.history.appended(revision)
+        history = self.history.appended(revision, self._replaced)
         return history.with_release(self.release) if self.deploys else history
 
-    def targeted(self, resources: Sequence[str], *, time: str, user: str) -> History:
+    @property
+    def _replaced(self) -> dict[str, Any]:
+        """The deployed value of each setting that will change. Commits are compared by age."""
+        deployed = self.history.config
+        paths = changes.difference(deployed, self.settings.config) if deployed else {}
+        kept = (path for path in paths if path in self.changes and not changes.is_commit(path))
+        return {path: changes.value(deployed, path) for path in kept}
+
+    def targeted(self, time: str) -> History:
         """Return the release history with an entry for a `pulumi up --target` run.
 
-        Such a run changed only `resources`, without deploying the whole application. No entry is
-        added if no resource and no infrastructure setting changed.
+        Such a run may have applied any of the changed infrastructure settings.
         """
         paths = [path for path in self.changes if not sides.is_release_setting(path)]
-        if not (paths or resources):
-            return self.history
         revision = Revision(
             number=self.history.next_number,
             time=time,
-            user=user,
+            user=self.origin.user,
             action="targeted",
             status="pending",
             changed=tuple(map(changes.short_name, paths)),
-            resources=tuple(resources),
         )
         return self.history.appended(revision).succeeded()
 

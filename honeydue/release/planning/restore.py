@@ -1,55 +1,89 @@
-"""Chooses a rollback's target and settings from the history and the operator's arguments."""
+"""Chooses the release that a rollback, repair or rebuild restores, and plans that restore."""
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 from honeydue import commands
-from honeydue.config import changes
-from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
+from honeydue.config import changes, sides
+from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
+from honeydue.config.operation import Restore, RestoreAction
 from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.history import KEPT, History, Revision
 from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release
 
 
-def choose_target(history: History, wanted: str | None = None) -> Revision:
-    """Return the revision to roll back to. Raises OpsError.
+def intended(history: History, action: RestoreAction) -> Restore | None:
+    """Return the operation that restores the intended release: the one that should be running.
 
-    `wanted` is the revision number or Git commit that the operator specified, if any.
+    It is the target of the operator's unfinished rollback, unless that release has proved unable to
+    run. Otherwise it is the deployed release. There is none before the first successful deploy.
     """
-    deployed = history.deployed
-    if not deployed:
-        raise OpsError(
-            "there is nothing to roll back to: no deploy has succeeded", commands.ops("status")
-        )
-    if wanted:
-        return _find(history, wanted)
-    if history.unfinished:  # Rerunning an unfinished rollback resumes it.
-        return _find(history, str(history.unfinished[-1].rollback_to or deployed.number))
-    last = history.revisions[-1]
-    if last.action == "infrastructure" and not last.has_succeeded:
-        return deployed
-    return _previous(history, deployed)
+    for one in reversed(history.unfinished):
+        if one.action == "rollback" and one.rollback_to and one.release not in history.failures:
+            settings_from = one.number if one.code_only else None
+            return Restore(action=action, revision=one.rollback_to, settings_from=settings_from)
+    return Restore(action=action, revision=history.deployed.number) if history.deployed else None
 
 
-def _previous(history: History, deployed: Revision) -> Revision:
-    """Return the newest release that differs from the deployed one, and was not rolled back."""
-    rejected = {deployed.release}
-    for revision in reversed(history.targets):
-        if revision.status == "rolled-back":
-            rejected.add(revision.release)
-        elif revision.release not in rejected:
-            return revision
+def intended_release(history: History) -> Release | None:
+    """Return the settings and images that `intended` restores."""
+    if not (operation := intended(history, "repair")):
+        return None
+    return history.release_of(history.revision(operation.settings_revision))
+
+
+def choose_rollback(
+    history: History, wanted: str | None = None, *, code_only: bool = False
+) -> Restore:
+    """Return the operation that `ops rollback` runs. Raises OpsError.
+
+    `wanted` is the revision number or Git commit that the operator specified, if any. By default,
+    a rollback restores the intended release after an unfinished run, and otherwise goes back one.
+    """
+    if not (operation := intended(history, "rollback")):
+        what = "there is nothing to roll back to: no deploy has succeeded"
+        raise OpsError(what, commands.ops("status"))
+    # A failed repair or rebuild of the deployed release leaves nothing to undo.
+    can_undo = any(
+        one.release or one.action not in ("repair", "rebuild") for one in history.attempts
+    )
+    if wanted or not can_undo:
+        target = _find(history, wanted) if wanted else _previous(history)
+        operation = Restore(action="rollback", revision=target.number)
+    if code_only and not operation.settings_from:
+        return operation.model_copy(update={"settings_from": history.live[-1].number})
+    return operation
+
+
+def earlier(history: History, revision: Revision) -> list[Revision]:
+    """Return the other releases that precede this revision and were not rolled back, newest first.
+
+    After a restore of revision N, the list continues backwards from N. After one with
+    `--code-only`, it begins with N, whose settings have not been restored yet.
+    """
+    before = history.source_of(revision).number + revision.code_only
+    rejected = {revision.release}
+    found = []
+    for one in reversed(history.targets):
+        if one.number < before and one.release not in rejected:
+            rejected.add(one.release)
+            found += [] if one.status == "rolled-back" else [one]
+    return found
+
+
+def _previous(history: History) -> Revision:
+    assert history.deployed
+    for revision in earlier(history, history.deployed):
+        return revision
     raise OpsError(
-        f"no earlier release to roll back to: every stored release is the same as {deployed}, "
-        "has failed, or was rolled back",
+        "no earlier release to roll back to: every older one is the same as "
+        f"{history.deployed}, has failed, or was rolled back",
         commands.ops("releases"),
     )
 
@@ -64,108 +98,81 @@ def _find(history: History, wanted: str) -> Revision:
     )
 
 
-def plan_rollback(stack: str, history: History, target: Revision, *, code_only: bool) -> Plan:
-    """Return the rollback plan, with every image pinned to its digest. Raises OpsError."""
-    settings = _settings(stack, history, target, code_only=code_only)
-    plan = Plan(history, settings, command="rollback", rollback_to=target, code_only=code_only)
-    if not code_only and plan.release.hosts != history.release_of(target).hosts:
-        what = f"{target} used another DNS zone, and a rollback does not change infrastructure"
+def plan(stack: str, history: History, operation: Restore, file: Config) -> Plan:
+    """Return the plan of a restore, with every image pinned to its digest. Raises OpsError.
+
+    `file` is the decrypted stack file. A repair and a rebuild take their infrastructure settings
+    from it, and a rollback ignores it.
+    """
+    target = history.revision(operation.revision)
+    try:
+        settings = parse(stack, _config(stack, history, operation, file))
+    except SettingsError as error:
+        if not operation.is_rollback:
+            raise OpsError(str(error)) from None
+        problem = error.problems[0]
+        other_way = "without" if operation.settings_from else "with"
         raise OpsError(
-            what, f"restore the old honeydue:dns settings, then: {commands.pulumi('up')}"
-        )
-    return plan
+            f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
+            f"try {other_way} --code-only, or choose another revision: {commands.ops('releases')}",
+        ) from None
+    result = Plan(history, settings, operation)
+    is_whole_rollback = operation.is_rollback and not operation.settings_from
+    if is_whole_rollback and result.release.hosts != history.release_of(target).hosts:
+        what = f"{target} used another DNS zone, and a rollback does not change infrastructure"
+        deploy = commands.ops("deploy --settings-only")
+        raise OpsError(what, f"restore the old honeydue:dns settings, then: {deploy}")
+    return result
+
+
+def _config(stack: str, history: History, operation: Restore, file: Config) -> dict[str, Any]:
+    release = history.release_of(history.revision(operation.revision))
+    kept = history.release_of(history.revision(operation.settings_revision))
+    infrastructure = history.infrastructure if operation.is_rollback else file
+    config = with_admin_emails(sides.with_release(infrastructure, kept.settings), kept.admin_emails)
+    config[IMAGES] = {**release.digests}
+    if operation.settings_from:
+        config = _with_images(stack, config, kept, release)
+    if operation.action == "rebuild":  # It has rebuilt the images that the registry has lost.
+        config[IMAGES] |= file.get(IMAGES) or {}
+    return config
+
+
+def commits_to_set(file: Config, release: Config) -> dict[str, Any]:
+    """Return the change that gives the stack file the commits in a release's settings."""
+    return {
+        path: new for path, new in code_to_set(file, release).items() if changes.is_commit(path)
+    }
+
+
+def code_to_set(file: Config, release: Config) -> dict[str, Any]:
+    """Like `commits_to_set`, but also for the third-party images of services that are in both."""
+    paths = [RELEASE]
+    for name, service in (file.get(SERVICES) or {}).items():
+        paths += [f"{SERVICES}.{name}.image"] if changes.value(service, "image") else []
+        paths += [f"{SERVICES}.{name}.build.commit"] if changes.value(service, "build.path") else []
+    old = {path: changes.value(release, path) for path in paths}
+    return {path: new for path, new in old.items() if new and new != changes.value(file, path)}
+
+
+def config_commands(change: Change) -> Iterator[str]:
+    """Yield the `pulumi config set` commands that apply this change to the stack file."""
+    for path, new in change.items():
+        # Without a type, Pulumi would store a commit such as 1234567 as a number.
+        options = "--type string --path " if isinstance(new, str) else "--path "
+        options = "" if path == RELEASE else options
+        yield commands.pulumi(f"config set {options}{path} {shlex.quote(str(new))}")
 
 
 def later_schema_changes(history: History, target: int, database: str) -> list[Revision]:
-    """Return the revisions after `target` that may have migrated this database, oldest first.
+    """Return the revisions that may have migrated this database past `target`'s code, oldest first.
 
     These are the revisions that ran a `preDeploy` job. If there are none, return the revisions that
     took a backup, because their new images may have migrated the database on startup.
     """
-    later = [one for one in _after(history, target) if one.database == database]
+    since = history.source_of(history.revision(target)).number
+    later = [one for one in history.revisions if one.number > since and one.database == database]
     return [one for one in later if one.migrations] or [one for one in later if one.backup]
-
-
-def _after(history: History, target: int) -> Iterator[Revision]:
-    """Return the history entries whose database migrations may be newer than `target`'s code.
-
-    These are normally the entries after revision number `target`. But if, for example, `target` is
-    7 and was a rollback to 4, it runs the code of revision 4, so the result starts at 5.
-    """
-    for revision in reversed(history.revisions):
-        if revision.number == target:
-            target = revision.rollback_to or target
-    return (revision for revision in history.revisions if revision.number > target)
-
-
-def failed_rollback(history: History, target: Revision) -> Revision | None:
-    """Return the last rollback to this target, if it failed and nothing has succeeded since."""
-    for revision in reversed(history.unfinished):
-        if revision.rollback_to == target.number:
-            return revision if revision.status == "failed" and not revision.interrupted else None
-    return None
-
-
-def recovery(history: History) -> str:
-    """Return advice on how to recover from a failed or interrupted deploy.
-
-    The advice never suggests a rollback that has already failed.
-    """
-    if not (history.unfinished and history.deployed):
-        return commands.ops("status")
-    target = choose_target(history)
-    if not (failed := failed_rollback(history, target)):
-        return commands.ops("rollback")
-    options = [f"commit a fix, then deploy it: {commands.ops('deploy')}"]
-    deployed = history.deployed
-    if target.release != deployed.release and not failed_rollback(history, deployed):
-        command = commands.ops(f"rollback {deployed.number} --allow-danger")
-        options.append(f"or return to {deployed}: {command}")
-    if migrations := later_schema_changes(history, target.number, failed.database):
-        options += _restore_options(history, target, migrations)
-    return "\n       ".join(options)
-
-
-def _restore_options(
-    history: History, target: Revision, migrations: Sequence[Revision]
-) -> Iterator[str]:
-    """Yield advice on which database backup to restore when rolling back to `target`.
-
-    `migrations` are the deploys that may have changed the schema since `target`'s code was first
-    deployed. Each normally took a backup first. Suggest the earliest such backup after `target`.
-    If `target` was itself a rollback, migrations before it may also be at fault, so suggest the
-    backup of the oldest migration too.
-    """
-    oldest = migrations[0]
-    nearest = next((one for one in migrations if one.number > target.number), oldest)
-    yield from _restore_advice(history, target, nearest)
-    if nearest != oldest and oldest.backup:
-        yield f"if the earlier migration of {oldest} is the cause: {_restore_command(oldest)}"
-
-
-def _restore_advice(history: History, target: Revision, migrated: Revision) -> Iterator[str]:
-    if not migrated.backup:
-        command = commands.ops("database")
-        yield f"or restore a backup from before the migration of {migrated}: {command}"
-        return
-    time = migrated.time[:16].replace("T", " ")
-    yield f"or restore the backup taken before {migrated}, losing all writes since {time} UTC:"
-    # Reset the images in the config first. Otherwise the deploy that switches to the restored
-    # database would migrate it again.
-    old = history.release_of(target).settings
-    images: dict[str, Any] = {}
-    for release in history.releases_of([*history.live, *history.unfinished]):
-        images |= changes.difference(release.settings, old)
-    for path, image in images.items():
-        if image and re.fullmatch(rf"{RELEASE}|{SERVICES}\.[^.]+\.(image|build\.commit)", path):
-            option = "" if path == RELEASE else "--type string --path "
-            yield "  " + commands.pulumi(f"config set {option}{path} {image}")
-    yield f"  {_restore_command(migrated)}"
-
-
-def _restore_command(migrated: Revision) -> str:
-    name = f"{migrated.database.partition('/')[2]}_before_{migrated.number}"
-    return commands.ops(f"database restore {migrated.backup} {shlex.quote(name)}")
 
 
 def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:
@@ -176,26 +183,6 @@ def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:
     """
     people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
     return changes.applied(config, {ADMIN_EMAILS: people})
-
-
-def _settings(stack: str, history: History, target: Revision, *, code_only: bool) -> Settings:
-    release = history.release_of(target)
-    try:
-        if code_only:
-            live = history.release_of(history.live[-1])
-            config = _with_images(stack, history.config_of(live), live, release)
-            return parse(stack, with_admin_emails(config, live.admin_emails))
-        config = history.config_of(release)
-        return parse(
-            stack, with_admin_emails({**config, IMAGES: release.digests}, release.admin_emails)
-        )
-    except SettingsError as error:
-        problem = error.problems[0]
-        other_way = "without" if code_only else "with"
-        raise OpsError(
-            f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
-            f"try {other_way} --code-only, or choose another revision: {commands.ops('releases')}",
-        ) from None
 
 
 def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release) -> dict[str, Any]:

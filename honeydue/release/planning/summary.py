@@ -50,8 +50,8 @@ def summarize(plan: Plan) -> list[Line]:
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
     lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
-    if plan.rollback_to:
-        lines += _rollback(plan, plan.rollback_to)
+    if plan.target:
+        lines += _restore(plan, plan.target)
     if plan.reverts_drift:
         lines += _drift(plan)
     for revision in plan.history.unfinished[-3:]:
@@ -154,7 +154,7 @@ def _redis(plan: Plan) -> Iterator[Line]:
         yield from (("", line) for line in rest)
 
 
-def _rollback(plan: Plan, target: Revision) -> Iterator[Line]:
+def _restore(plan: Plan, target: Revision) -> Iterator[Line]:
     for name in sorted(plan.release.commits.keys() - target.images.keys()):
         yield "image", f"{name} will keep its newer image, because {target} has no image for it"
     for revision in later_schema_changes(plan.history, target.number, plan.release.database):

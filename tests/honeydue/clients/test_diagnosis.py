@@ -125,6 +125,9 @@ def test_each_diagnosis_matches_the_golden_file() -> None:
             plural = f"{item['kind'].lower()}s"
             kinds.setdefault(plural.replace("sets", "_sets"), []).append(typed(KINDS[plural], item))
         findings = diagnose(Objects(**kinds), NOW)
-        texts = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
+        texts = [
+            f"{explain(one)}\n    kind   {one.kind.name}" + one.permanent * "\n    for good"
+            for one in findings
+        ]
         parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

@@ -297,13 +297,13 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
     assert json.loads(first)["images"] == json.loads(second)["images"]
 
 
-@pytest.mark.parametrize(("has_a_fix", "command"), [(False, ""), (True, "rebuild")])
+@pytest.mark.parametrize(("has_a_fix", "command"), [(False, "deploy"), (True, "rebuild")])
 def test_a_finding_is_a_warning_without_a_fix_and_in_a_rebuild(
     workspace: Workspace, has_a_fix: bool, command: str
 ) -> None:
     unfixed = "" if has_a_fix else 'case "$*" in *--ignore-unfixed*) exit;; esac'
     (workspace.folder / "bin/trivy").write_text(f"#!/bin/sh\n{unfixed}\necho CVE-2026-1; exit 3")
     build = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
-    environment = workspace.environment | {"HONEYDUE_COMMAND": command}
+    environment = workspace.environment | {"HONEYDUE_OPERATION": json.dumps({"action": command})}
     result = json.loads(subprocess.check_output(build, cwd=REPOSITORY, env=environment))
     assert "CVE-2026-1" in result["warnings"][0]

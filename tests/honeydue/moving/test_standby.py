@@ -6,7 +6,7 @@ import pytest
 from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
-from honeydue.config.operation import ROLLBACK
+from honeydue.config.operation import OPERATION, Restore
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from tests.support import sample
@@ -50,7 +50,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
         rerun(monkeypatch, move("new", "none"))
-    monkeypatch.setenv(ROLLBACK, "1")
+    monkeypatch.setenv(OPERATION, Restore(action="rollback", revision=1).model_dump_json())
     assert standby.read(sample.settings(move("new", "none"))).stopped == []
 
 

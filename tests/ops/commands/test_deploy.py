@@ -6,18 +6,21 @@ tests/e2e tests these commands on a cluster.
 from __future__ import annotations
 
 import re
+import subprocess
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
 import pytest
+import typer
 
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.release import begin, drift
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
-from tests.support.fake_stack import FakeStack
+from tests.support.fake_stack import FakeStack, fake_stack
 from tests.support.releases import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 Output = pytest.CaptureFixture[str]
@@ -25,12 +28,7 @@ Output = pytest.CaptureFixture[str]
 
 @pytest.fixture
 def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
-    monkeypatch.setattr("honeydue.release.smoke_test.check_urls", lambda _: [])
-    fake = FakeStack(tmp_path)
-    monkeypatch.setattr("honeydue.release.drift.compare", lambda *_: fake.fake.production.drifts)
-    return fake
+    return fake_stack(tmp_path, monkeypatch)
 
 
 def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
@@ -64,7 +62,7 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     stack.release("bbbbbbb", edits)
     capsys.readouterr()
     suggestions = re.findall("ops rollback .*", refusal(stack, rollback))
-    assert suggestions == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
+    assert suggestions == ["ops rollback 1 --code-only", "ops rollback --allow-danger"]
     assert re.search(
         "(?s)POSTGRES_PASSWORD will return.*database will change", capsys.readouterr().out
     )
@@ -167,7 +165,7 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError, match="the rollback failed too"):
         deploy(stack, "badbad0", yes=True)
-    with pytest.raises(OpsError, match=r"(?s)has already failed.*ops database restore backup2"):
+    with pytest.raises(OpsError, match=r"(?s)needs a decision.*ops database restore backup2"):
         deploy(stack, "badbad0", yes=True)
 
 
@@ -233,7 +231,7 @@ def test_rollback_restores_access_and_hosts_that_a_failed_deploy_removed(
 
 def test_an_unfinished_code_rollback_does_not_resume_as_a_full_rollback(stack: FakeStack) -> None:
     stack.release("bbbbbbb", {"environment.EMAIL_PORT": "2525"})
-    stack.fake.ends["aaaaaaa"] = "fails"
+    stack.fake.ends["aaaaaaa"] = "times out"
     with pytest.raises(OpsError):
         rollback(stack, code_only=True, yes=True)
     stack.fake.ends.clear()
@@ -261,7 +259,8 @@ def test_code_only_is_not_offered_as_a_way_to_keep_a_manual_change(stack: FakeSt
     stack.release("bbbbbbb", {})
     stack.fake.production = replace(stack.fake.production, drifts=(scaled("worker", 0),))
     advice = refusal(stack, rollback)
-    assert re.search(r"--code-only --allow-danger\n.*change to worker will be reverted", advice)
+    assert "--code-only" not in advice
+    assert "worker.replicas 0 && ops deploy --settings-only\n" in advice
 
 
 def test_the_failed_fix_of_a_stopped_worker_does_not_start_the_old_worker(stack: FakeStack) -> None:
@@ -287,3 +286,55 @@ def test_a_deploy_without_a_terminal_needs_yes(stack: FakeStack) -> None:
     with pytest.raises(OpsError, match="without a terminal"):
         deploy(stack, "bbbbbbb")
     assert stack.running() == "aaaaaaa"
+
+
+def test_settings_only_keeps_the_running_commits_of_every_repository(stack: FakeStack) -> None:
+    stack.edit({"services.web": {"build": {"path": "../web"}}})
+    assert deploy(stack, "1111111", service="web", yes=True) == 0
+    failed = {"release": "badbad0", "services.web.build.commit": "2222222"}
+    stack.edit({**failed, "environment.EMAIL_PORT": "2525"})
+    assert deploy(stack, settings_only=True, yes=True) == 0
+    assert [*map(stack.running, failed)] == ["aaaaaaa", "1111111"]
+    assert stack.running("environment.EMAIL_PORT") == "2525"
+    assert stack.is_as_its_file()
+    with pytest.raises(typer.BadParameter):
+        deploy(stack, "bbbbbbb", settings_only=True, yes=True)
+
+
+def test_an_ancestor_of_the_running_commit_is_dangerous(stack: FakeStack, tmp_path: Path) -> None:
+    def git(*words: str) -> str:
+        command = ["git", "-C", str(tmp_path), "-c", "user.name=a", "-c", "user.email=a@b.c"]
+        return subprocess.check_output([*command, *words], text=True).strip()
+
+    def commit(message: str) -> str:
+        git("commit", "--allow-empty", "--no-gpg-sign", "--message", message)
+        return git("rev-parse", "--short=7", "HEAD")
+
+    git("init", "--quiet")
+    skipped, running = commit("never deployed"), commit("running")
+    git("reset", "--hard", skipped)
+    sibling = commit("on another branch")
+    stack.release(running, {"app.path": "."})
+    assert "ops deploy --settings-only" in refusal(stack, deploy, skipped)
+    assert deploy(stack, sibling, yes=True) == 0
+
+
+def test_without_the_running_commit_an_earlier_deploy_counts_as_older(stack: FakeStack) -> None:
+    stack.release("bbbbbbb", {})
+    assert "ops deploy aaaaaaa --allow-danger" in refusal(stack, deploy, "aaaaaaa")
+
+
+def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
+    stack: FakeStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def program(**_: object) -> list[object]:
+        assert begin.inspect_cluster(drift.unmodified).is_complete
+        return []
+
+    compare = mock.Mock(return_value=())
+    monkeypatch.setattr(drift, "compare", compare)
+    monkeypatch.setattr(begin, "_connect", stack.connect)
+    monkeypatch.setattr(stack.engine, "preview", program)
+    stack.fake.meanwhile = program
+    stack.release("bbbbbbb", {})
+    assert compare.call_count == 2

@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from typing import Any, Final
 
 import pytest
 
 from honeydue.config import messages, operation, sides
+from honeydue.config.operation import Deploy
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health import Counts
 from honeydue.release.begin import announce
 from honeydue.release.drift import Drift
-from honeydue.release.history import KEPT
+from honeydue.release.history import KEPT, Origin
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import recovery
 from honeydue.release.planning.summary import summarize
 from tests.support.releases import (
     FIRST,
     PASSWORD,
-    SIGNATURE,
+    TIME,
     USERS,
     Production,
     after,
@@ -72,7 +71,7 @@ def test_repeated_rollbacks_skip_releases_that_were_rolled_back() -> None:
     for commit in ("bbbbbbb", "aaaaaaa"):
         plan = production.plan_rollback()
         assert plan.release.commit == commit
-        assert production.run(plan, "fails").plan_rollback().release.commit == commit
+        assert production.run(plan, "times out").plan_rollback().release.commit == commit
         production = production.run(plan)
     assert production.plan_rollback("badbad0123").release.commit == "badbad0"
 
@@ -82,7 +81,7 @@ def test_after_a_failed_run_a_rollback_applies_the_deployed_release(edit: dict[s
     production = after({"release": "bbbbbbb"}, {})
     plan = production.plan(edited(FIRST, edit))
     for failed in (production.run(plan, "fails"), production.run(plan, "is killed")):
-        assert failed.plan_rollback().rollback_to == production.history.deployed
+        assert failed.plan_rollback().target == production.history.deployed
         with pytest.raises(OpsError, match="3 is not one of the last"):
             failed.plan_rollback("3")
 
@@ -120,7 +119,7 @@ def test_revision_statuses_after_a_series_of_failures_and_rollbacks() -> None:
     production = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})), "is killed")
     assert production.history.revisions[-1].status == "pending"
     production = production.run(production.plan_rollback())
-    production = production.run(production.plan(FIRST, command="rebuild"))
+    production = production.run(production.plan_restore("rebuild", FIRST))
     assert [(one.action, one.status, one.went_live) for one in production.history.revisions] == [
         ("deploy", "superseded", False),
         ("deploy", "rolled-back", False),
@@ -148,8 +147,8 @@ def test_what_migrates_and_what_gets_a_backup(
 ) -> None:
     plan = after({}).plan(edited(FIRST, edits))
     assert (bool(plan.migrations), plan.takes_a_backup) == (migrates, backs_up)
-    assert not replace(plan, no_backup=True).takes_a_backup
-    assert not replace(plan, no_migration=True).migrations
+    assert not replace(plan, operation=Deploy(no_backup=True)).takes_a_backup
+    assert not replace(plan, operation=Deploy(no_migration=True)).migrations
 
 
 def test_old_code_with_a_newer_build_argument_and_service_needs_no_build() -> None:
@@ -214,42 +213,11 @@ def test_only_the_migration_gets_the_direct_host() -> None:
 def test_scaling_that_the_settings_adopt_is_not_dangerous() -> None:
     production = replace(after({}), drifts=(scaled("worker", 0),))
     (danger,) = dangers(production.plan(edited(FIRST, {"release": "bbbbbbb"})))
-    assert danger.alternative.endswith("--path honeydue:services.worker.replicas 0")
+    assert str(danger.alternative).endswith("--path honeydue:services.worker.replicas 0")
     adopted = production.plan(edited(FIRST, {"services.worker.replicas": 0}))
     assert not dangers(adopted)
     (text,) = texts(production.run(adopted, "fails halfway").plan_rollback())
     assert "will be started again" in text
-
-
-@pytest.mark.parametrize(
-    ("resource", "count"), [("hcloud:Firewall a", 0), ("cloudflare:Rule b", 1)]
-)
-def test_a_rollback_announces_that_it_reverts_a_targeted_change(resource: str, count: int) -> None:
-    plan = after({}, {"release": "bbbbbbb"}).plan(edited(FIRST, {"dns.clientLimit": 5}))
-    targeted = Production(plan.targeted([resource], **SIGNATURE))
-    assert targeted.history.revisions[-1].changed == ("dns.clientLimit",)
-    assert len(dangers(targeted.plan_rollback())) == count
-    assert not dangers(targeted.run(targeted.plan(plan.settings.config)).plan_rollback())
-
-
-def test_the_advice_after_a_failed_rollback_has_the_backup_before_the_first_migration() -> None:
-    production = after({}, {"release": "bbbbbbb"}, {"release": "ccccccc"})
-    plan = production.plan_rollback("1")
-    assert re.findall(r"ran a migration.*?Backup (\w+)", str(summarize(plan))) == [
-        "backup2",
-        "backup3",
-    ]
-    assert recovery(production.history) == "ops status"
-    assert recovery(production.run(plan, "is killed").history) == "ops rollback"
-    killed = production.run(plan, "is killed").plan(FIRST)
-    assert recovery(killed.targeted(["hcloud:Firewall a"], **SIGNATURE)) == "ops rollback"
-    advice = recovery(production.run(plan, "fails").history)
-    assert re.findall("(?:ops|pulumi) .*", advice) == [
-        "ops deploy",
-        "ops rollback 3 --allow-danger",
-        "pulumi config set honeydue:release aaaaaaa",
-        "ops database restore backup2 honeydue_before_2",
-    ]
 
 
 def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
@@ -260,7 +228,10 @@ def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
     for observed in (Production().plan(FIRST), switch, production.plan_rollback()):
         assert (observed.canary, observed.verify_seconds) == (None, 60)
     turned_off = production.plan(edited(FIRST, {"verifySeconds": "0"}))
-    for skipped in (replace(plan, no_verify=True), replace(plan, command="rebuild"), turned_off):
+    others = [
+        replace(plan, operation=one) for one in (Deploy(no_verify=True), Deploy(action="rebuild"))
+    ]
+    for skipped in (*others, turned_off):
         assert (skipped.canary, skipped.verify_seconds) == (None, 0)
 
 
@@ -278,16 +249,6 @@ def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
     assert not without_migration.plan_rollback().affects_the_schema
 
 
-def test_a_successful_rollback_does_not_hide_the_migration_before_it() -> None:
-    production = after({})
-    for end in ("passes", "fails"):
-        bad = production.plan(edited(FIRST, {"release": "badbad0"}))
-        production = production.run(bad, "fails")
-        production = production.run(production.plan_rollback(), end)
-    backups = re.findall(r"ops database restore (\w+)", recovery(production.history))
-    assert backups == ["backup4", "backup2"], "the one that loses less comes first"
-
-
 def test_a_routes_new_password_is_live_before_any_rollout() -> None:
     guarded = {GUARD: PASSWORD, "secrets.USERS": USERS}
     rotated = after(guarded).plan(edited(FIRST, {**guarded, "secrets.USERS": f"b{USERS}"}))
@@ -297,28 +258,8 @@ def test_a_routes_new_password_is_live_before_any_rollout() -> None:
 
 def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
     production = after({"release": "bbbbbbb"}, {})
-    production = production.run(production.plan(FIRST, command="rebuild"), "fails")
+    production = production.run(production.plan_restore("rebuild", FIRST), "fails")
     assert production.plan_rollback().release.commit == "bbbbbbb"
-
-
-@pytest.mark.parametrize(
-    ("setting", "command"),
-    [
-        ("release", "ops deploy aaaaaaa"),
-        ("services.web.build.commit", "ops deploy 1111111 --service web"),
-    ],
-)
-def test_a_rolled_back_commit_offers_to_deploy_the_settings_alone(
-    setting: str, command: str
-) -> None:
-    good = {"services.web": {"build": {"path": "../web", "commit": "1111111"}}}
-    bad = {**good, setting: "badbad0"}
-    production = after(good, bad)
-    (danger,) = dangers(production.run(production.plan_rollback()).plan(edited(FIRST, bad)))
-    assert danger.alternative == f"to deploy only the settings: {command}"
-    unfinished = production.run(production.plan_rollback(), "fails halfway")
-    (danger,) = dangers(unfinished.plan(edited(FIRST, bad)))
-    assert not danger.alternative, "the deployed commit is the bad one"
 
 
 @pytest.mark.parametrize(
@@ -353,21 +294,7 @@ def test_a_rerun_resumes_a_first_deploy_and_an_infrastructure_change() -> None:
     assert Production().run(Production().plan(FIRST), "fails").history.unfinished
     config = edited(FIRST, {"dns.clientLimit": 5})
     assert after({}).run(after({}).plan(config), "is killed").plan(config).has_revision
-    assert len(after({}).plan(config).targeted([], **SIGNATURE).revisions) == 2
-
-
-def test_the_advice_restores_a_public_image_and_works_without_a_backup() -> None:
-    old, new = (
-        {"services.news": {"image": f"news@sha256:{n * 64}", "secrets": "all"}} for n in "12"
-    )
-    production = after(old, new)
-    advice = recovery(production.run(production.plan_rollback(), "fails").history)
-    assert f"set --type string --path honeydue:services.news.image news@sha256:{'1' * 64}" in advice
-    assert "since 2026-12-27 03:00 UTC" in advice
-    production = after({}, {"release": "bbbbbbb", "database.backups": None})
-    assert recovery(production.run(production.plan_rollback(), "fails").history).endswith(
-        "database"
-    )
+    assert len(after({}).plan(config).targeted(TIME).revisions) == 2
 
 
 def test_a_rollback_of_the_code_restores_public_images_and_keeps_the_settings() -> None:
@@ -378,17 +305,7 @@ def test_a_rollback_of_the_code_restores_public_images_and_keeps_the_settings() 
     assert (news.image, news.replicas) == (old, 2)
 
 
-def test_the_advice_follows_the_last_rollback_and_repeats_none_that_failed() -> None:
-    production = after({}, {"release": "bbbbbbb", "environment.EMAIL_HOST": "smtp.other.net"})
-    for target in ("2", "1"):
-        bad = production.plan(edited(FIRST, {"release": "badbad0"}))
-        production = production.run(bad, "fails")
-        production = production.run(production.plan_rollback(target), "fails")
-    assert production.plan_rollback().release.commit == "aaaaaaa"
-    assert not re.search("ops rollback|EMAIL_HOST", recovery(production.history))
-
-
-@pytest.mark.parametrize(("shown", "count"), [("", 1), ("1", 0)])
+@pytest.mark.parametrize(("shown", "count"), [("", 1), ("{}", 0)])
 def test_the_program_warns_of_a_danger_unless_ops_prints_it(
     shown: str, count: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -399,6 +316,85 @@ def test_the_program_warns_of_a_danger_unless_ops_prints_it(
     monkeypatch.setattr("pulumi.runtime.is_dry_run", lambda: False)
     monkeypatch.setattr("pulumi.log.info", print)
     monkeypatch.setattr("pulumi.log.warn", warnings.append)
-    monkeypatch.setenv(operation.DANGERS_SHOWN, shown)
+    monkeypatch.setenv(operation.OPERATION, shown)
     announce(plan)
     assert sum(texts(plan)[0] in warning for warning in warnings) == count
+
+
+@pytest.mark.parametrize(
+    ("edit", "count"), [({"operator.sshCidrs": []}, 0), ({"dns.clientLimit": 5}, 1)]
+)
+def test_a_rollback_announces_that_it_reverts_a_targeted_change(
+    edit: dict[str, Any], count: int
+) -> None:
+    plan = after({}, {"release": "bbbbbbb"}).plan(edited(FIRST, edit))
+    targeted = Production(plan.targeted(TIME))
+    assert targeted.history.revisions[-1].changed == (*edit,)
+    assert len(dangers(targeted.plan_rollback())) == count
+    assert not dangers(targeted.run(targeted.plan(plan.settings.config)).plan_rollback())
+
+
+@pytest.mark.parametrize("setting", ["release", "services.web.build.commit"])
+def test_a_rolled_back_commit_offers_to_deploy_the_settings_alone(setting: str) -> None:
+    good = {"services.web": {"build": {"path": "../web", "commit": "1111111"}}}
+    bad = {**good, setting: "badbad0"}
+    production = after(good, bad)
+    (danger,) = dangers(production.run(production.plan_rollback()).plan(edited(FIRST, bad)))
+    assert str(danger.alternative) == "to deploy only the settings: ops deploy --settings-only"
+    unfinished = production.run(production.plan_rollback(), "fails halfway")
+    (danger,) = dangers(unfinished.plan(edited(FIRST, bad)))
+    assert not danger.alternative, "the intended commit is the bad one"
+
+
+def test_after_a_rollback_the_next_one_continues_backwards() -> None:
+    production = after(*({"release": letter * 7} for letter in "abcd"))
+    assert production.run(production.plan_rollback("2")).plan_rollback().release.commit == "aaaaaaa"
+
+
+def test_after_a_rollback_of_the_code_the_next_one_restores_its_settings() -> None:
+    production = after({}, {"release": "bbbbbbb", "environment.EMAIL_PORT": "2525"})
+    production = production.run(production.plan_rollback(code_only=True))
+    assert production.plan_rollback().release == production.history.releases[1]
+
+
+CI: Final = Origin("runner@ci", "CI")
+PORT: Final = "environment.EMAIL_PORT"
+ADDRESSES: Final = "operator.sshCidrs"
+OLD, NEW, OWN = ("192.0.2.1/32", "192.0.2.2/32", "192.0.2.3/32")
+
+
+@pytest.mark.parametrize(
+    ("theirs", "ours", "is_stale"),
+    [
+        ({PORT: "2525"}, {}, True),
+        ({PORT: "2525"}, {PORT: "2526"}, False),
+        ({"secrets.NEW": "a-new-secret"}, {}, True),
+        ({"services.web": {"build": {"target": "web"}}}, {}, True),
+        ({ADDRESSES: [OLD, NEW]}, {ADDRESSES: [OLD, OWN]}, True),
+        ({ADDRESSES: [OLD, NEW]}, {ADDRESSES: [NEW, OWN]}, False),
+        ({ADDRESSES: []}, {ADDRESSES: [OLD, OWN]}, True),
+    ],
+)
+def test_reverting_another_clones_change_is_dangerous(
+    theirs: dict[str, Any], ours: dict[str, Any], is_stale: bool
+) -> None:
+    first = {ADDRESSES: [OLD]}
+    production = after(first)
+    production = production.run(production.plan(edited(FIRST, first | theirs), CI))
+    found = dangers(production.plan(edited(FIRST, first | ours)))
+    assert bool(found) == is_stale
+    for danger in found:
+        assert danger.text.endswith("runner@ci has applied a change in revision 2")
+        assert str(danger.alternative).endswith("git pull")
+    assert not dangers(production.plan(edited(FIRST, first), CI)), "it is that clone's own change"
+    pulled = production.run(
+        production.plan(edited(FIRST, first | theirs | {"redis.memory": "1Gi"}))
+    )
+    assert not dangers(pulled.plan(edited(FIRST, first | ours))), "this clone has run since"
+
+
+def test_restoring_the_earlier_name_of_a_secret_is_not_dangerous() -> None:
+    production = after({"secrets.OLD": "the-same-value"}, {"secrets.NEW": "the-same-value"})
+    assert not dangers(production.plan_rollback())
+    production = after({"secrets.OLD": "a-revoked-value"}, {"secrets.NEW": "another-value"})
+    assert texts(production.plan_rollback()) == ["secrets.OLD will return to an earlier value"]

@@ -1,0 +1,43 @@
+"""Suggested steps as data, and how they are printed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+NEXT_LINE: Final = "\n       "
+"""Separates the lines of a fix, and aligns them under the text that follows `fix:`."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """Something that the operator can do. `purpose` introduces `command`, as in `to resume it`."""
+
+    purpose: str
+    command: str = ""
+    dangers: tuple[str, ...] = ()
+    """What the operator accepts by running the command."""
+    loses_data: bool = False
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (self.purpose, self.command)))
+
+
+@dataclass(frozen=True)
+class Advice:
+    """The steps that lead towards a healthy production. Take the first, unless it is a decision."""
+
+    steps: Sequence[Step] = ()
+    is_decision: bool = False
+    """True if no step is safe to take without thought, so the operator must choose one."""
+
+    def render(self, after: str = "") -> str:
+        """Format the advice as the text of a `fix:`. `after` is an error's own fix, if any."""
+        lines = [after, "choose one of these:" if self.is_decision else ""]
+        for step in self.steps:
+            if step.command and step.command == after:  # The error has reported the same finding.
+                continue
+            lines.append(str(step) if any(lines) else step.command or step.purpose)
+            lines += (f"  DANGER: {danger}" for danger in step.dangers)
+        return NEXT_LINE.join(filter(None, lines))

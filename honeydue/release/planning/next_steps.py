@@ -1,0 +1,384 @@
+"""Chooses what the operator should do next. All recovery advice comes from `next_steps`.
+
+It is a pure function of the situation. It addresses one finding, the first in causal order:
+
+    access → Pulumi's state → servers → services that others call → an unfinished run → drift
+           → the release
+
+Before it suggests a restore, it plans that restore. So it never suggests a command that would be
+refused as dangerous without saying so, or one that applies a release that has already failed.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from honeydue import commands
+from honeydue.clients.diagnosis import Finding, Kind
+from honeydue.config import changes
+from honeydue.config.changes import SERVICES, Change, Config
+from honeydue.config.messages import SettingsError
+from honeydue.config.operation import Restore, RestoreAction
+from honeydue.config.parsing import parse, read_services
+from honeydue.errors import OpsError
+from honeydue.release.drift import WORKLOADS, Drift
+from honeydue.release.history import History, Origin, Revision
+from honeydue.release.planning import restore
+from honeydue.release.planning.advice import Advice, Step
+from honeydue.release.planning.dangers import Danger, dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.release import Release
+
+RECENT: Final = timedelta(days=1)
+"""For how long a deploy is the likely cause of a failing service."""
+
+
+@dataclass(frozen=True)
+class Situation:
+    """What is known about production. A caller leaves out what it has not checked."""
+
+    stack: str
+    history: History
+    findings: Sequence[Finding] = ()
+    """What is wrong, including lost servers. An unfinished revision needs no finding."""
+    drifts: Sequence[Drift] = ()
+    file: Config | None = None
+    """The decrypted stack file, if it is readable."""
+    origin: Origin = field(default_factory=Origin)
+    is_busy: bool = False
+    """True if another command holds the lock."""
+    now: datetime = field(default_factory=lambda: datetime.now(UTC))
+
+
+def next_steps(situation: Situation) -> tuple[Finding | None, Advice]:
+    """Return the finding that may explain the others, and what to do about it.
+
+    The finding is None if there is nothing to recover from. Findings of `Kind.OTHER` are ignored,
+    because their own fixes depend on nothing else.
+    """
+    findings = [*unfinished_revision(situation), *situation.findings]
+    causes = [one for one in findings if one.kind is not Kind.OTHER]
+    if not causes:
+        return None, Advice()
+    cause = min(causes, key=lambda finding: _rank(situation, finding))
+    return cause, _advice_for(situation, cause)
+
+
+def unfinished_revision(situation: Situation) -> Iterator[Finding]:
+    """Yield a finding if the last run that changed production has failed or was interrupted."""
+    for last in () if situation.is_busy else situation.history.attempts[-1:]:
+        title = f"the {last.action} to revision {last.rollback_to}"
+        if last.action == "deploy":
+            title = f"the release of {last.commit or 'new settings'}"
+        elif last.action not in ("rollback", "auto-rollback"):
+            title = f"revision {last.number} ({last.action})"
+        cause = "; ".join(last.notes) or "it is still running, was interrupted, or has failed"
+        yield Finding(title, "unfinished", "", cause, "", critical=False, kind=Kind.UNFINISHED)
+
+
+# Which finding comes first
+
+
+def _rank(situation: Situation, finding: Finding) -> tuple[bool, Kind]:
+    """Sort findings by cause. A harmless one, such as an extra replica, comes after all others."""
+    is_harmless = not finding.critical and finding.kind is not Kind.UNFINISHED
+    return is_harmless, Kind.DEPENDENCY if _is_dependency(situation, finding) else finding.kind
+
+
+def _is_dependency(situation: Situation, finding: Finding) -> bool:
+    """Return True for a failing service that others need, unless we have just changed it.
+
+    Any pod that the platform cannot start is a dependency of an unfinished restore.
+    """
+    history, name = situation.history, finding.service
+    if finding.kind not in (Kind.POD, Kind.RELEASE) or _may_have_drifted(situation, name):
+        return False
+    if finding.kind is Kind.POD and history.attempts and _can_resume(history.attempts[-1]):
+        return True
+    services = read_services(situation.stack, history.config)[0].values()
+    called = {"traefik"}.union(*(one.calls for one in services))
+    return name in called and not _replaces_pods(history, history.unfinished, name)
+
+
+def _may_have_drifted(situation: Situation, service: str) -> bool:
+    return any(one.name == service or one.kind not in WORKLOADS for one in situation.drifts)
+
+
+def _can_resume(revision: Revision) -> bool:
+    return bool(revision.rollback_to) and revision.cause != "release"
+
+
+def _replaces_pods(history: History, revisions: Sequence[Revision], name: str) -> bool:
+    """Return True if one of these revisions has other pods for this service than the deployed."""
+    deployed = history.current
+    releases = history.releases_of(revisions)
+    return bool(deployed and any(one.replaces_pods_of(deployed, name) for one in releases))
+
+
+# What to do about it
+
+
+def _advice_for(situation: Situation, finding: Finding) -> Advice:
+    if finding.kind is Kind.SERVER:
+        return _rebuild(situation)
+    if finding.kind in (Kind.ACCESS, Kind.STATE, Kind.NODE):
+        return Advice([Step("", finding.fix)])
+    if situation.is_busy:
+        wait = "wait for the running command; if it was killed, rerun it with --break-lock"
+        return Advice([Step(wait)])
+    if finding.kind in (Kind.POD, Kind.RELEASE):
+        return _service(situation, finding)
+    return _recovery(situation)
+
+
+def _rebuild(situation: Situation) -> Advice:
+    command = commands.ops("rebuild")
+    intended = restore.intended(situation.history, "rebuild")
+    if not intended:
+        return Advice([Step("to create the missing servers", command)])
+    release = situation.history.revision(intended.settings_revision).release
+    if failed := situation.history.failures.get(release):
+        fix = f"{failed} failed. To rebuild with a fix, put it in the stack file, then"
+        retry = "if it failed only because servers were lost"
+        return Advice([Step(fix, f"{command} --from-file"), Step(retry, command)], is_decision=True)
+    return _restore(situation, intended, "to replace the lost servers", command)
+
+
+def _service(situation: Situation, finding: Finding) -> Advice:
+    """Advise on a failing service."""
+    history = situation.history
+    own = Step(f"to fix {finding.about}", finding.fix or commands.ops(f"logs {finding.service}"))
+    advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
+    if history.attempts:
+        recovery = _recovery(situation)  # It may need no decision once the service works.
+        others = () if recovery.is_decision else recovery.steps
+        return replace(advice, steps=[*advice.steps, *others])
+    if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
+        rollback = Restore(action="rollback", revision=previous.number)
+        return _restore(situation, rollback, f"to return to {previous}", commands.ops("rollback"))
+    return advice
+
+
+def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
+    """Leave it to the operator if a fix that deploys the stack file would do more than it says."""
+    intended = restore.intended_release(situation.history)
+    edited = replace(situation, file=changes.applied(situation.file or {}, change))
+    if not (intended and (plan := _plan_of_the_file(edited, intended))):
+        return Advice([fix])
+    paths = changes.difference(situation.history.config_of(intended), plan.settings.config)
+    edits = ", ".join(sorted(map(changes.short_name, paths.keys() - {*change, changes.IMAGES})))
+    if not (edits or dangers(plan)):
+        return Advice([fix])
+    steps = [danger.alternative for danger in dangers(plan) if danger.alternative]
+    purpose = f"{fix.purpose}, and also apply your stack file's {edits}" if edits else fix.purpose
+    steps.append(_with_consent(plan, purpose, fix.command))
+    steps += [Step("or first remove those changes from the stack file")] if edits else []
+    return Advice([*dict.fromkeys(steps)], is_decision=True)
+
+
+def _plan_of_the_file(situation: Situation, release: Release) -> Plan | None:
+    """Plan a deploy of the stack file with a release's commits. Return None if it is invalid."""
+    file = situation.file or {}
+    config = changes.applied(file, restore.commits_to_set(file, release.settings))
+    try:
+        settings = parse(situation.stack, config)
+    except SettingsError:
+        return None
+    return Plan(situation.history, settings, drifts=situation.drifts, origin=situation.origin)
+
+
+def _before_the_cause(situation: Situation, service: str) -> Revision | None:
+    """Return the previous release if the deployed one is likely to have broken this service."""
+    history = situation.history
+    if not history.deployed or history.deployed.action == "rollback":
+        return None
+    age = situation.now - datetime.fromisoformat(history.source_of(history.deployed).time)
+    previous = restore.earlier(history, history.deployed)[:1]
+    is_ours = service in history.deployed.images or _replaces_pods(history, previous, service)
+    return previous[0] if previous and is_ours and age < RECENT else None
+
+
+def _recovery(situation: Situation) -> Advice:
+    """Advise on how to get back to the intended release after an unfinished run, or drift."""
+    history = situation.history
+    action: RestoreAction = "rollback" if history.unfinished else "repair"
+    if not (intended := restore.intended(history, action)):
+        return _first_deploy(history)
+    if failed := _failed_restore(history):
+        return Advice([*_options(situation, failed)], is_decision=True)
+    purpose = f"to restore {history.revision(intended.revision)}"
+    advice = _restore(situation, intended, purpose, commands.ops(action))
+    if any(one.action == "deploy" and one.cause != "release" for one in history.unfinished[-1:]):
+        return replace(advice, steps=[*advice.steps, Step("or rerun the deploy to resume it")])
+    return advice
+
+
+def _first_deploy(history: History) -> Advice:
+    up = commands.pulumi("up")
+    if history.failures:
+        return Advice([Step(f"correct the cause, then: {up}")], is_decision=True)
+    return Advice([Step("to resume the first deploy", f"{commands.ops('repair')} && {up}")])
+
+
+def _restore(situation: Situation, operation: Restore, purpose: str, command: str) -> Advice:
+    """Suggest `command`, which runs `operation`. If that is dangerous, list the options instead."""
+    try:
+        plan = _plan(situation, operation)
+    except OpsError as error:
+        return Advice([Step(error.what, error.fix)], is_decision=True)
+    if not (found := dangers(plan)):
+        return Advice([Step(purpose, command)])
+    safer = safer_steps(situation, plan, found, command)
+    return Advice([*safer, _with_consent(plan, purpose, command)], is_decision=True)
+
+
+def _plan(situation: Situation, operation: Restore) -> Plan:
+    file = situation.file or situation.history.infrastructure
+    plan = restore.plan(situation.stack, situation.history, operation, file)
+    return replace(plan, drifts=situation.drifts, origin=situation.origin)
+
+
+def _with_consent(plan: Plan, purpose: str, command: str) -> Step:
+    """Return a step that lists the plan's dangers, and accepts them so that it is not refused."""
+    found = tuple(danger.text for danger in dangers(plan))
+    return Step(purpose, command + (" --allow-danger" if found else ""), found)
+
+
+# Alternatives to a dangerous plan
+
+
+def safer_steps(
+    situation: Situation, plan: Plan, found: Sequence[Danger], command: str
+) -> list[Step]:
+    """Return the ways to avoid some of the dangers `found` in `plan`, which `command` would run."""
+    steps = [danger.alternative for danger in found if danger.alternative]
+    if plan.target and plan.deploys:
+        is_rebuild = plan.operation.action == "rebuild"
+        others = _from_file(situation, plan, command) if is_rebuild else code_only_steps(plan)
+        steps += (one for one in others if {danger.text for danger in found} - {*one.dangers})
+    return [*dict.fromkeys(steps)]
+
+
+def code_only_steps(plan: Plan) -> Iterator[Step]:
+    """Offer to keep the live settings, instead of restoring those of the plan's target."""
+    history, live = plan.history, plan.history.live[-1]
+    assert plan.target
+    # If a finished deploy changed only settings, the faulty code may be older.
+    older = [] if history.unfinished else restore.earlier(history, plan.target)
+    target = next((one for one in (plan.target, *older) if one.images != live.images), None)
+    if not target:
+        purpose = "to fix forward, correct the faulty setting in the stack file, then"
+        yield Step(purpose, commands.ops("deploy --settings-only"))
+        return
+    operation = Restore(action="rollback", revision=target.number, settings_from=live.number)
+    with suppress(OpsError):  # Those images and settings are incompatible.
+        other = restore.plan(plan.settings.stack, history, operation, {})
+        purpose = f"to restore only the images of {target}"
+        command = commands.ops(f"rollback {target.number} --code-only")
+        yield _with_consent(replace(other, drifts=plan.drifts), purpose, command)
+
+
+def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]:
+    """Offer to rebuild with the stack file's settings, but not with its failed commits."""
+    if other := _plan_of_the_file(replace(situation, drifts=plan.drifts), plan.release):
+        commits = restore.commits_to_set(situation.file or {}, plan.release.settings)
+        purpose = f"to apply the stack file's settings to the code of {plan.target}"
+        line = " && ".join([*restore.config_commands(commits), f"{command} --from-file"])
+        yield _with_consent(other, purpose, line)
+
+
+# After a release that once ran has failed
+
+
+def _failed_restore(history: History) -> Revision | None:
+    """Return the last run that failed through the fault of a release that used to work."""
+    known = {one.release for one in history.targets}
+    failed = [one for key, one in history.failures.items() if one.rollback_to or key in known]
+    return max(failed, key=lambda one: one.number, default=None)
+
+
+def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
+    """Yield what the operator can still do. Steps that lose data come last."""
+    history = situation.history
+    intended = restore.intended(history, "rollback")
+    assert intended
+    assert history.deployed
+    target = history.revision(failed.rollback_to or history.deployed.number)
+    migrations = restore.later_schema_changes(history, target.number, target.database)
+    yield Step("to fix the code, commit the fix, then", commands.ops("deploy"))
+    if not history.rolled_back_commits & {*history.revision(intended.revision).commits.values()}:
+        yield Step("to fix a setting, correct it, then", commands.ops("deploy --settings-only"))
+    others = [history.revision(intended.revision)]
+    others += [] if migrations else restore.earlier(history, target)
+    for other in [one for one in others if one.release not in history.failures][:1]:
+        yield from _rollback(situation, other, f"to return to {other}")
+    yield from _migrated_release(situation, failed)
+    yield from _rollback(situation, target, "if an outage, such as the database's, was the cause")
+    yield from _backups(target, migrations)
+
+
+def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[Step]:
+    with suppress(OpsError):
+        plan = _plan(situation, Restore(action="rollback", revision=target.number))
+        yield _with_consent(plan, purpose, commands.ops(f"rollback {target.number}"))
+
+
+def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
+    """Offer the failed deploy that migrated, if only a service other than the broken one failed."""
+    history = situation.history
+    for one in [one for one in history.unfinished if one.migrations and one.went_live][-1:]:
+        if one.failed_service not in one.images.keys() - {failed.failed_service}:
+            return
+        stop = {f"{SERVICES}.{one.failed_service}.replicas": 0}
+        with suppress(SettingsError):
+            config = changes.applied(history.config_of(history.release_of(one)), stop)
+            plan = Plan(history, parse(situation.stack, config), drifts=situation.drifts)
+            deploy = commands.ops(f"deploy {one.commit or '--settings-only'}")
+            purpose = f"to run {one}, which migrated the database, without its {one.failed_service}"
+            yield _with_consent(
+                plan, purpose, " && ".join([*restore.config_commands(stop), deploy])
+            )
+
+
+def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]:
+    """Offer the backups that precede the migrations that `target`'s code may be unable to handle.
+
+    Only the first attempt of each release counts, because the backup of a retry already contains
+    the migration. If `target` was itself a restore, older migrations may be at fault too, but
+    their backup loses more.
+    """
+    first = [*{str(one.images): one for one in reversed(migrations)}.values()]
+    first.sort(key=lambda one: one.number)
+    newer = [one for one in first if one.number > target.number]
+    for one in {one.number: one for one in (*newer[:1], *first[:1])}.values():
+        purpose = f"to restore a backup from before {one}, and lose all later writes, choose one"
+        command = "database"
+        if one.backup:
+            time = one.time[:16].replace("T", " ")
+            purpose = f"to restore the backup before {one}, and lose all writes since {time} UTC"
+            name = shlex.quote(f"{one.database.partition('/')[2]}_before_{one.number}")
+            command = f"database restore {one.backup} {name}"
+        yield Step(purpose, commands.ops(command), loses_data=True)
+
+
+def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step]:
+    """Yield the ways to deploy the switch to a database that was restored from this backup.
+
+    A backup that preceded a deploy has the schema of the release before it.
+    """
+    deploy = commands.ops("deploy --settings-only --allow-danger")
+    taken_by = next((one.number for one in history.revisions if one.backup == backup), 0)
+    for before in [one for one in history.targets if one.number < taken_by][-1:]:
+        intended = restore.intended_release(history)
+        code = restore.code_to_set(file, history.release_of(before).settings)
+        if code or (intended and intended.images != before.images):
+            line = " && ".join([*restore.config_commands(code), commands.pulumi("up")])
+            yield Step(f"Then deploy the code of {before}, which ran on that data", line)
+            yield Step("Or keep the running commits, and run their migrations on it", deploy)
+            return
+    yield Step("Then deploy", deploy)

@@ -1,0 +1,586 @@
+"""Check the invariants of docs/decisions.md for generated sequences of commands and faults.
+
+The commands are real, and production is simulated (tests/support/world.py). After each sequence,
+the test follows the advice. Expected values come from its own records, not from the history.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any, Final
+
+import hypothesis
+import pytest
+from hypothesis import strategies
+
+from honeydue.config.operation import Restore
+from honeydue.release.history import History
+from honeydue.release.planning import restore
+from honeydue.release.planning.advice import Advice, Step
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.summary import summarize
+from tests.support import world as simulation
+from tests.support.releases import PASSWORD, scaled
+from tests.support.world import (
+    BACKUPS,
+    BAD_COLOR,
+    COLOR,
+    COMMIT,
+    DATABASE,
+    FIREWALL,
+    GUARD,
+    HOSTS,
+    IN_A_POD,
+    INFRASTRUCTURE,
+    REDIS,
+    RELEASE,
+    SECRET,
+    WORKERS,
+    Accident,
+    Flaw,
+    Result,
+    Run,
+    Values,
+    World,
+    values,
+)
+
+SETTINGS: Final = RELEASE + INFRASTRUCTURE
+
+
+@pytest.fixture(autouse=True)
+def _simulate(monkeypatch: pytest.MonkeyPatch) -> None:
+    simulation.install(monkeypatch)
+
+
+@dataclass
+class Checked(World):
+    """A world with the test's own account of what has happened in it."""
+
+    infrastructure: Values | None = None
+    used: tuple[Values, ...] = ()
+    """Each release that some service has run, oldest first."""
+    live: int = 1
+    """How many of the last `used` releases are live."""
+    passed: tuple[Values, ...] = ()
+    tried: tuple[Values, ...] = ()
+    """The releases that were tried after the last successful one."""
+    failed: tuple[Values, ...] = ()
+    """The releases that have crashed since the last successful run."""
+    rollbacks: tuple[Values, ...] = ()
+    """The targets of the operator's unfinished rollbacks."""
+    rolled_back: frozenset[str] = frozenset()
+    unseen: tuple[tuple[str, str, Any], ...] = ()
+    """(clone, setting, old value) for each change by the other clone since this one last ran."""
+    runs: int = 0
+    last: Result | None = None
+
+    @property
+    def deployed(self) -> Values:
+        return self.used[-self.live]
+
+    @property
+    def intended(self) -> Values:
+        return [self.deployed, *(one for one in self.rollbacks if one not in self.failed)][-1]
+
+    def copy(self) -> Any:
+        return super().copy()
+
+    def run(self, line: str, clone: str = "laptop") -> Result:
+        before = self.copy()
+        self.last = result = super().run(line, clone)
+        self.accidents = []
+        assert "hunter" not in result.text + repr(self.history), "a secret is shown"
+        check_history(before, self)
+        if not result.code and re.search("(ops deploy|ops rollback|pulumi up)[^&]*$", line):
+            again = self.production.plan(self.files[clone])
+            assert not any([again.deploys, again.migrations, again.restarts]), "7: nothing is left"
+        return result
+
+
+# Checks of each Pulumi update
+
+
+def observe(world: Any, run: Run) -> None:
+    new = values(run.plan.settings.config)
+    if world.used:
+        check_restore(world, run, new)
+        check_dangers(world, run)
+        check_summary(world, run)
+        check_migration(world, run, new)
+    record(world, run, new)
+
+
+def check_restore(world: Checked, run: Run, new: Values) -> None:
+    if not (run.plan.target or run.words[1] in ("rollback", "repair")):
+        assert "--from-file" in run.words or run.words[1] != "rebuild", "2: a rebuild restores"
+        return
+    settings = [*world.used, *world.rollbacks] if run.plan.code_only else world.passed
+    assert new | {COMMIT: ""} in [one | {COMMIT: ""} for one in settings], "2: they ran together"
+    assert new[COMMIT] in [one[COMMIT] for one in world.passed], "2: it has run"
+    assert not run.plan.migrations, "2: it migrates nothing"
+    has_chosen = run.words[1] == "rollback" and (run.words[2:3] or not world.tried)
+    assert has_chosen or new == world.intended, "a restore applies the intended release"
+    if run.words[1:] == ["rollback"] and not world.tried and new != world.deployed:
+        order = [one[COMMIT] for one in world.passed]
+        assert order.index(new[COMMIT]) <= order.index(world.deployed[COMMIT]), "it goes backwards"
+
+
+def reverts_a_manual_change(world: Checked, run: Run) -> bool:
+    deploys = values(run.plan.settings.config) != world.deployed or world.tried
+    is_adopted = run.plan.settings.services["worker"].replicas == 0
+    restores = run.words[1] in ("rollback", "repair")
+    return bool(world.production.drifts and (deploys or restores) and not is_adopted)
+
+
+def expected_dangers(world: Checked, run: Run) -> dict[str, object]:
+    new = values(run.plan.settings.config, SETTINGS)
+    places = range(-1 if run.plan.code_only else -world.live, 0)
+    live = [world.used[place] for place in places]
+    secrets = [old[SECRET] for old in world.used]
+    now = world.deployed | (world.infrastructure or {})
+    from_file = INFRASTRUCTURE if run.plan.target else SETTINGS
+    reverted = [
+        path
+        for clone, path, old in world.unseen
+        if clone == run.clone and path in from_file and new[path] == old != now[path]
+    ]
+    is_rolled_back = new[COMMIT] in world.rolled_back
+    is_older = not run.plan.target and new[COMMIT] < world.intended[COMMIT]
+    return {
+        "earlier value": any(new[SECRET] in {*secrets[:n]} - {secrets[n]} for n in places),
+        "database will change": any(old[DATABASE] != new[DATABASE] for old in live),
+        "lose its password": any(old[GUARD] for old in live) and not new[GUARD],
+        "host api": any(old[HOSTS] != new[HOSTS] for old in live),
+        "backups will be removed": now[BACKUPS] and not new[BACKUPS],
+        "was rolled back": is_rolled_back,
+        "is older than": is_older and not is_rolled_back,
+        "will be reverted, although": reverted,
+        "manual change to worker will be reverted": reverts_a_manual_change(world, run)
+        and run.words[1] != "repair",
+    }
+
+
+def check_dangers(world: Checked, run: Run) -> None:
+    text = str(dangers(run.plan))
+    assert "hunter" not in text
+    for words, is_dangerous in expected_dangers(world, run).items():
+        assert (words in text) == bool(is_dangerous), f"3: each danger is announced: {words}"
+        has_consent = "--allow-danger" in run.words and run.plan.operation.action != "auto-rollback"
+        assert not is_dangerous or has_consent or run.words[0] == "pulumi", "3: it needs consent"
+
+
+def check_summary(world: Checked, run: Run) -> None:
+    lines, new = summarize(run.plan), values(run.plan.settings.config, SETTINGS)
+    assert "hunter" not in repr(lines)
+    running = [old | (world.infrastructure or {}) for old in (world.deployed, *world.tried)]
+    text = str([line for line in lines if line[0] in ("commit", "setting", "secret")])
+    for path in SETTINGS:
+        name = "commit" if path == COMMIT else path
+        assert (name in text) == any(old[path] != new[path] for old in running), "4: each change"
+    assert ("will be reset" in str(lines)) == reverts_a_manual_change(world, run), "4: the drift"
+    for name, old in world.pods.items():
+        paths = (REDIS,) if name == "redis" else IN_A_POD
+        if any(old[path] != new[path] for path in paths) and (name, new[WORKERS]) != ("worker", 0):
+            assert name in dict(lines)["restart"], "4: each service whose pods are replaced"
+    if run.plan.target and world.is_too_old(new):
+        assert "ran a migration" in str(lines), "4: a restore warns of a later migration"
+
+
+def check_migration(world: Checked, run: Run, new: Values) -> None:
+    plan = run.plan
+    differs = any(new[path] != world.deployed[path] for path in (COMMIT, DATABASE))
+    assert bool(plan.migrations) == (differs and not plan.target), "the one rule"
+    needs_a_backup = bool(plan.migrations and plan.settings.database.backups)
+    assert plan.takes_a_backup == needs_a_backup, "5: a backup precedes each migration"
+
+
+def record(world: Checked, run: Run, new: Values) -> None:
+    config = run.plan.settings.config
+    deploys = not world.used or new != world.deployed or bool(world.tried)
+    if world.used:
+        note_unseen(world, run)
+    world.runs += 1
+    world.infrastructure = values(config, INFRASTRUCTURE)
+    if deploys and run.words[1] == "rollback":
+        left = {old[COMMIT] for old in (world.deployed, *world.tried)} - {new[COMMIT]}
+        world.rolled_back |= left
+        world.rollbacks += (new,)
+    if run.end == "passes":
+        world.failed = ()
+    if run.end == "passes" and deploys:
+        world.used, world.passed, world.live = (*world.used, new), (*world.passed, new), 1
+        world.tried = world.rollbacks = ()
+        world.rolled_back -= {new[COMMIT]}
+    elif deploys:
+        world.tried += (new,)
+    if run.end == "fails halfway" and deploys:
+        world.used, world.live = (*world.used, new), world.live + 1
+    if run.end.startswith("fails"):
+        world.failed += (new,)
+
+
+def note_unseen(world: Checked, run: Run) -> None:
+    if run.end == "passes" and not run.plan.target:
+        world.unseen = tuple(one for one in world.unseen if one[0] != run.clone)
+    (other,) = world.files.keys() - {run.clone}
+    now = world.deployed | (world.infrastructure or {})
+    new = values(run.plan.settings.config, SETTINGS)
+    paths = [path for path in SETTINGS if new[path] != now[path] and path != COMMIT]
+    world.unseen += tuple((other, path, now[path]) for path in paths)
+
+
+def check_history(before: Checked, after: Checked) -> None:
+    revisions = after.history.revisions
+    assert [one.number for one in revisions] == [*range(1, after.runs + 1)], "1: each run is listed"
+    if (before.pods, before.infrastructure) != (after.pods, after.infrastructure):
+        assert after.runs > before.runs, "1: each change is listed"
+    for old, new in zip(before.history.revisions, revisions, strict=False):
+        results = old.model_dump(include={"status", "notes", "cause"})
+        assert old == new.model_copy(update=results), "1: it only grows"
+    assert "pending" not in [one.status for one in revisions[:-1]]
+
+
+# Following the advice
+
+
+def follow_advice(start: Checked) -> None:
+    """Follow the first step until production is healthy, or the operator must decide."""
+    world = start.copy()
+    printed = (
+        re.findall(r"(?m)^  fix: (ops (?:rollback|repair|rebuild))$", start.last.text)
+        if start.last
+        else []
+    )
+    for line in printed[-1:] if start.clone == "laptop" and start.has_servers else ():
+        take(start.copy(), Step("", line), is_first=True)
+    for _ in range(4):
+        advice = world.advice()
+        check_data_loss(world, advice)
+        if not advice.steps:
+            assert not [*world.pod_findings(), *world.production.drifts, *world.tried], "9: healthy"
+            return None
+        if advice.is_decision or " logs " in advice.steps[0].command:
+            return check_decision(world, advice)
+        take(world, advice.steps[0], is_first=True)
+    pytest.fail(f"9: the advice does not end: {world.advice()}")
+
+
+def take(world: Checked, step: Step, *, is_first: bool) -> None:
+    intended, failed, count = world.intended, world.failed, len(world.passed)
+    is_unfinished = bool(world.tried) or not [*world.pod_findings()]
+    started: list[Values] = []
+    world.observers = [
+        *world.observers,
+        lambda _, run: started.append(values(run.plan.settings.config)),
+    ]
+    result = world.run(step.command)
+    world.observers.pop()
+    assert started or not result.code, f"9: `{step.command}` was refused:\n{result.text}"
+    if not is_first:
+        return
+    assert not any(one in failed for one in started[:1]), "9: it deploys a release that has failed"
+    assert not any("crashes" in str(world.flaws.get(one[COMMIT])) for one in started), (
+        "9: a bad commit"
+    )
+    assert BAD_COLOR not in [one[COLOR] for one in started], "9: it deploys a bad setting"
+    if is_unfinished and len(world.passed) > count:
+        assert world.deployed[COMMIT] == intended[COMMIT], "9: it leads to the intended release"
+    elif not is_unfinished and "rollback" in step.command:
+        assert "redis" not in [one.service for one in world.pod_findings()], "9: the cause is first"
+
+
+def check_decision(world: Checked, advice: Advice) -> None:
+    """A decision has a reason, and none of its complete commands is refused."""
+    has_failed = any(one in world.passed or one in world.rollbacks for one in world.failed)
+    has_edits = any(step.purpose.startswith("or first remove") for step in advice.steps)
+    is_unexplained = not (world.tried or advice.is_decision) and [*world.pod_findings()]
+    has_dangers = any(step.dangers for step in advice.steps)
+    assert has_failed or has_edits or is_unexplained or has_dangers, f"9: no reason for {advice}"
+    for step in advice.steps:
+        needs_an_edit = step.purpose.endswith("then") or " logs " in step.command
+        if step.command and not (needs_an_edit or step.loses_data):
+            take(world.copy(), step, is_first=False)
+
+
+def check_data_loss(world: Checked, advice: Advice) -> None:
+    losing = [step for step in advice.steps if step.loses_data]
+    assert losing == [step for step in advice.steps if "ops database" in step.command]
+    if not losing:
+        return
+    assert advice.steps[0] not in losing, "10: it is never first"
+    assert any(one in world.passed + world.rollbacks for one in world.failed), "10: it has failed"
+    backups = [world.migrated[name] for name in re.findall(r"restore (backup\d+)", str(losing))]
+    for backup in backups:
+        attempted = {one[COMMIT] for one in world.tried} - {one[COMMIT] for one in world.passed}
+        assert not attempted & backup, "10: the backup already contains the migration"
+
+
+# What can happen
+
+
+def deploy(world: Checked, *paths: str, flaw: Flaw | None = None, clone: str = "laptop") -> None:
+    """Change these settings, and run `ops deploy`, which must do what `pulumi up` does."""
+    world.edit(new_values(world, paths, flaw, clone), clone)
+    plain, count = world.copy(), world.runs
+    command = "ops deploy" if COMMIT in paths else "ops deploy --settings-only"
+    if world.run(command, clone).code == 0 and world.runs > count:
+        plain.edit({COMMIT: world.deployed[COMMIT]}, clone)
+        plain.run("pulumi up", clone)
+        assert (plain.production, plain.pods) == (world.production, world.pods), "6: it is the same"
+
+
+def new_values(world: Checked, paths: Sequence[str], flaw: Flaw | None, clone: str) -> Values:
+    step, file = world.runs, values(world.files[clone], SETTINGS)
+    if COMMIT in paths:
+        world.commit(flaw)
+    new = {
+        COLOR: f"color-{step}",
+        SECRET: f"hunter-{step}-new",
+        DATABASE: f"restored_{step}",
+        GUARD: None if file[GUARD] else PASSWORD,
+        HOSTS: [f"api{step}"],
+        FIREWALL: [*file[FIREWALL], f"192.0.2.{step}/32"],
+        BACKUPS: None,
+    }
+    return {path: new[path] for path in paths if path != COMMIT}
+
+
+def up(world: Checked, *paths: str, flaw: Flaw | None = None) -> None:
+    world.edit(new_values(world, paths, flaw, "laptop"))
+    world.edit({COMMIT: world.head} if COMMIT in paths else {})
+    world.run("pulumi up")
+
+
+def deploy_a_bad_setting(world: Checked) -> None:
+    world.edit({COLOR: BAD_COLOR})
+    world.run("ops deploy --settings-only")
+
+
+def deploy_from_ci(world: Checked) -> None:
+    world.files["ci"] = world.files["laptop"]
+    deploy(world, COMMIT, SECRET, FIREWALL, clone="ci")
+    world.pushed = world.files["ci"]
+
+
+def deploy_a_stale_checkout(world: Checked) -> None:
+    world.edit({COLOR: "stale"})
+    world.run(f"ops deploy {values(world.files['laptop'])[COMMIT]}")
+
+
+def stop_the_worker(world: Checked) -> None:
+    if world.pods.get("worker", {WORKERS: 0})[WORKERS] != 0:
+        world.production = replace(world.production, drifts=(scaled("worker", 0),))
+    world.last = None
+
+
+def fill_redis(world: Checked) -> None:
+    world.full_redis = [*world.full_redis, *(one[REDIS] for one in world.pods.values())]
+    world.last = None
+
+
+Event = Callable[[Checked], object]
+
+
+def typing(line: str) -> Event:
+    return lambda world: world.run(line)
+
+
+def during(event: Event, *accidents: Accident | None) -> Event:
+    def happen(world: Checked) -> None:
+        world.accidents = [*accidents]
+        event(world)
+
+    return happen
+
+
+def commit(*paths: str, flaw: Flaw | None = None) -> Event:
+    return lambda world: deploy(world, COMMIT, *paths, flaw=flaw)
+
+
+def incompatible_commit(world: Checked) -> None:
+    """Deploy a commit whose worker crashes, and whose migration breaks the api before it."""
+    world.commit("its migration breaks older apis")
+    world.commit("worker crashes")
+    world.run("ops deploy")
+
+
+EVENTS: Final[dict[str, Event]] = {
+    "a commit": commit(),
+    "a crashing commit": commit(flaw="api crashes"),
+    "a commit that migrates": commit(flaw="its migration breaks older apis"),
+    "half a commit that migrates": incompatible_commit,
+    "the same deploy again": typing("ops deploy"),
+    "a plain up of half a rotation": lambda world: up(world, COMMIT, SECRET, flaw="worker crashes"),
+    "a plain up that crashes": lambda world: up(world, COMMIT, flaw="api crashes"),
+    "a bad setting": deploy_a_bad_setting,
+    "a deploy that is interrupted early": during(commit(), "early Ctrl-C"),
+    "a deploy by CI": deploy_from_ci,
+    "a variable with a stale checkout": deploy_a_stale_checkout,
+    "a rollback": typing("ops rollback"),
+    "a rollback to the second": typing("ops rollback 2"),
+    "a rollback that times out": during(typing("ops rollback"), "timeout"),
+    "a rollback that is killed": during(typing("ops rollback"), "kill"),
+    "a manual change": stop_the_worker,
+    "a full Redis": fill_redis,
+    "lost servers": World.lose_servers,
+}
+MORE: Final[dict[str, Event]] = EVENTS | {
+    "a commit with another route": commit(GUARD, HOSTS),
+    "a variable": lambda world: deploy(world, COLOR),
+    "a restore and a rotation": lambda world: up(world, DATABASE, SECRET),
+    "half a restore": lambda world: up(world, COMMIT, DATABASE, GUARD, flaw="worker crashes"),
+    "a firewall change": lambda world: up(world, FIREWALL),
+    "a firewall change that is killed": during(lambda world: up(world, FIREWALL), "kill"),
+    "no more backups": lambda world: up(world, BACKUPS),
+    "a plain up": up,
+    "a deploy that is interrupted": during(commit(), "Ctrl-C"),
+    "a deploy that is killed": during(commit(COLOR), "kill"),
+    "a deploy that times out": during(commit(), "timeout"),
+    "an automatic rollback that times out": during(commit(flaw="api crashes"), None, "timeout"),
+    "a rollback with consent": typing("ops rollback --allow-danger"),
+    "a rollback of the code": typing("ops rollback --code-only"),
+    "a rollback of the code that is killed": during(typing("ops rollback --code-only"), "kill"),
+    "a repair": typing("ops repair"),
+    "a repair that is interrupted": during(typing("ops repair"), "Ctrl-C"),
+    "a rebuild": typing("ops rebuild"),
+    "a rebuild that times out": during(typing("ops rebuild"), "timeout"),
+    "a rebuild from the file that is killed": during(typing("ops rebuild --from-file"), "kill"),
+    "git pull": typing("git pull"),
+}
+
+
+@cache
+def _first_world() -> Checked:
+    world = Checked(observers=[observe])
+    world.run("pulumi up")
+    for _ in range(3):
+        deploy(world, COMMIT)
+    world.pushed = world.files["laptop"]
+    return world
+
+
+@contextmanager
+def noting(names: Sequence[str]) -> Iterator[None]:
+    try:
+        yield
+    except (AssertionError, pytest.fail.Exception) as error:
+        error.add_note(f"after: {[*names]}")
+        raise
+
+
+def explore(world: Checked, names: tuple[str, ...], depth: int) -> None:
+    """Let the last named event happen and follow the advice. Then try each event after it."""
+    with noting(names):
+        world = world.copy()
+        EVENTS[names[-1]](world)
+        follow_advice(world)
+    for name in EVENTS if len(names) < depth else ():
+        explore(world, (*names, name), depth)
+
+
+@pytest.mark.parametrize("depth", [2, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.parametrize("first", EVENTS)
+def test_the_invariants_hold_for_every_short_sequence(first: str, depth: int) -> None:
+    explore(_first_world(), (first,), depth)
+
+
+def play(names: Sequence[str]) -> None:
+    world = _first_world().copy()
+    with noting(names):
+        for name in names:
+            MORE[name](world)
+        follow_advice(world)
+
+
+def play_random_sequences(examples: int) -> None:
+    @hypothesis.given(strategies.lists(strategies.sampled_from([*MORE]), min_size=3, max_size=10))
+    @hypothesis.settings(
+        max_examples=examples,
+        deadline=None,
+        derandomize=True,
+        database=None,
+        suppress_health_check=[*hypothesis.HealthCheck],
+    )
+    def check(names: list[str]) -> None:
+        play(names)
+
+    check()
+
+
+@pytest.mark.parametrize("examples", [60, pytest.param(600, marks=pytest.mark.long)])
+def test_the_invariants_hold_for_longer_sequences(examples: int) -> None:
+    play_random_sequences(examples)
+
+
+# The sequences find the faults that version 3.0.0 had
+
+
+def config_from_the_file(stack: str, history: History, operation: Restore, file: Any) -> Any:
+    return restore_config(stack, history, operation, file) if operation.is_rollback else file
+
+
+def always_the_deployed(history: History, action: Any) -> Restore | None:
+    return Restore(action=action, revision=history.targets[-1].number)
+
+
+def any_failure(history: History) -> dict[Any, Any]:
+    return {one.release: one for one in history.attempts if one.status == "failed"}
+
+
+restore_config: Final = restore._config
+PLANNING: Final = "honeydue.release.planning"
+OLD_FAULTS: Final[dict[str, tuple[str, dict[str, object]]]] = {
+    "a repair deploys the file": (
+        "2: they ran",
+        {f"{PLANNING}.restore._config": config_from_the_file},
+    ),
+    "a stale file is not dangerous": (
+        "3: each danger",
+        {f"{PLANNING}.dangers.missed_changes": lambda *_: ()},
+    ),
+    "a timeout counts against the release": (
+        "10: it has failed|9: no reason",
+        {"honeydue.release.history.History.failures": property(any_failure)},
+    ),
+    "a second rollback goes forward": (
+        "it goes backwards",
+        {"honeydue.release.history.History.source_of": lambda _, revision: revision},
+    ),
+    "a failed hotfix returns to the bad release": (
+        "the intended release",
+        {"ops.commands.deploy.intended": always_the_deployed},
+    ),
+    "an interruption always suggests a rollback": (
+        "9: ",
+        {"ops.release.advice.current_advice": lambda _: Advice([Step("", "ops rollback")])},
+    ),
+    "a caller hides the fix for Redis": (
+        "9: ",
+        {f"{PLANNING}.next_steps._rank": lambda _, finding: finding.about},
+    ),
+    "a fix deploys the file's commit": (
+        "9: a bad commit|9: .* was refused",
+        {"ops.commands.deploy.running_commits": lambda *_: {}},
+    ),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", OLD_FAULTS)
+def test_the_short_sequences_find_a_reintroduced_fault(
+    fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def explore_all() -> None:
+        for name in EVENTS:
+            explore(first, (name,), depth=2)
+
+    first, (violation, replacements) = _first_world(), OLD_FAULTS[fault]
+    for name, replacement in replacements.items():
+        monkeypatch.setattr(name, replacement)
+    with pytest.raises((AssertionError, pytest.fail.Exception), match=violation):
+        explore_all()

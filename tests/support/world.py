@@ -1,0 +1,420 @@
+"""A simulated production that two clones operate with the real `ops` commands.
+
+Only the outside is fake: Pulumi's engine, the cluster, the vendors, git and the stack files. The
+world keeps its own account of what runs and what the operator wants, so that tests need not trust
+the history.
+"""
+
+from __future__ import annotations
+
+import copy
+import io
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from functools import cache
+from pathlib import Path
+from typing import Any, Final, Literal
+from unittest import mock
+
+import pytest
+
+from honeydue import health
+from honeydue.clients.diagnosis import Finding, Kind
+from honeydue.config import changes
+from honeydue.config.changes import Config
+from honeydue.config.images import Digests
+from honeydue.config.settings import Settings
+from honeydue.errors import UnreachableError
+from honeydue.images.checkout import Checkout
+from honeydue.release.begin import Inspection
+from honeydue.release.history import History, Origin
+from honeydue.release.planning.advice import Advice
+from honeydue.release.planning.next_steps import Situation, next_steps
+from honeydue.release.planning.plan import Plan
+from honeydue.release.release import Release
+from ops import cli
+from ops.cluster import losses
+from ops.cluster.consent import Live
+from ops.command import Commands
+from ops.pulumi.cli import Cli
+from ops.pulumi.failures import UpdateError
+from ops.pulumi.settings import StackSettings
+from ops.pulumi.stack import Stack
+from ops.rebuild.plan import Rebuild
+from ops.status.health import with_advice
+from tests.support.fake_stack import plan_of
+from tests.support.releases import FIRST, TIME, USERS, End, Production, edited, settings_of
+
+COMMIT: Final = "release"
+COLOR: Final = "environment.COLOR"
+SECRET: Final = "database.password"
+DATABASE: Final = "database.name"
+GUARD: Final = "services.api.middlewares"
+HOSTS: Final = "services.api.hosts"
+WORKERS: Final = "services.worker.replicas"
+REDIS: Final = "redis.memory"
+BACKUPS: Final = "database.backups"
+FIREWALL: Final = "operator.apiCidrs"
+RELEASE: Final = (COMMIT, COLOR, SECRET, DATABASE, GUARD, HOSTS, WORKERS, REDIS)
+INFRASTRUCTURE: Final = (BACKUPS, FIREWALL)
+IN_A_POD: Final = (COMMIT, COLOR, SECRET, DATABASE)
+BAD_COLOR: Final = "crashes-api"
+
+_SERVICE: Final = {"build": {}, "secrets": "all", "calls": ["redis"], "database": {"URL": "url"}}
+SMALL: Final = edited(
+    FIRST,
+    {
+        "services": {
+            "api": _SERVICE | {"port": 80, "hosts": ["api"], "preDeploy": ["migrate"]},
+            "worker": _SERVICE,
+        },
+        "environment": {},
+        "secrets": {"USERS": USERS},
+        "database.host": "db.vendor.net",
+        "database.user": "app",
+        COMMIT: "a000000",
+        DATABASE: "first",
+        SECRET: "hunter-first",
+    },
+)
+
+Values = dict[str, Any]
+Flaw = Literal["api crashes", "worker crashes", "its migration breaks older apis"]
+Accident = Literal["timeout", "early Ctrl-C", "Ctrl-C", "kill"]
+
+
+def values(config: Config, paths: tuple[str, ...] = RELEASE) -> Values:
+    return {path: changes.value(config, f"honeydue:{path}") for path in paths}
+
+
+class Killed(BaseException):
+    """The command was killed, so it prints nothing more."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """One Pulumi update: its plan, how it ended, and what the operator had typed."""
+
+    plan: Plan
+    end: End
+    words: list[str]
+    clone: str
+
+
+@dataclass(frozen=True)
+class Result:
+    code: int
+    text: str
+
+
+@dataclass
+class World:
+    production: Production = field(default_factory=Production)
+    files: dict[str, Config] = field(default_factory=lambda: {"laptop": SMALL, "ci": SMALL})
+    pushed: Config = field(default_factory=lambda: SMALL)
+    """The stack file that `git pull` gets."""
+    head: str = "a000000"
+    """The application's newest commit. Commits are ordered like their names."""
+    flaws: dict[str, Flaw] = field(default_factory=dict)
+    accidents: list[Accident | None] = field(default_factory=list)
+    """What will happen to the next Pulumi updates, in order."""
+    pods: dict[str, Values] = field(default_factory=dict)
+    """The release that each service runs."""
+    migrated: dict[str, frozenset[str]] = field(default_factory=dict)
+    """The commits whose migration each database or backup contains."""
+    full_redis: list[Any] = field(default_factory=list)
+    """The memory limits with which Redis rejects writes, and so makes the api crash."""
+    has_servers: bool = True
+    observers: list[Callable[[World, Run], None]] = field(default_factory=list)
+    """Each is called before an update takes effect."""
+    clone: str = "laptop"
+    words: list[str] = field(default_factory=list)
+
+    def copy(self) -> World:
+        other = copy.copy(self)
+        for name, part in vars(self).items():
+            if isinstance(part, dict | list):
+                setattr(other, name, copy.copy(part))
+        return other
+
+    @property
+    def history(self) -> History:
+        return self.production.history
+
+    # What the operator does
+
+    def edit(self, edits: Values, clone: str = "laptop") -> None:
+        self.files[clone] = edited(self.files[clone], edits)
+
+    def commit(self, flaw: Flaw | None = None) -> str:
+        self.head = f"a{int(self.head[1:]) + 1:06}"
+        self.flaws |= {self.head: flaw} if flaw else {}
+        return self.head
+
+    def run(self, line: str, clone: str = "laptop") -> Result:
+        """Run a command line as a shell would, and confirm its prompts."""
+        _current[:] = [self]
+        self.clone, output, code = clone, io.StringIO(), 0
+        with redirect_stdout(output), redirect_stderr(output):
+            for command in line.split(" && "):
+                self.words = shlex.split(command.removeprefix("PULUMI_STACK=prod "))
+                if code := self._run(*self.words):
+                    break
+        return Result(code, output.getvalue())
+
+    def _run(self, tool: str, *words: str) -> int:
+        try:
+            if tool == "ops":
+                return int(_command(words[0]).main([*words[1:], "--yes"], standalone_mode=False))
+            if tool == "git":
+                self.files[self.clone] = self.pushed
+            elif words[0] == "config":
+                new = int(words[-1]) if words[-1].isdecimal() else words[-1]
+                self.files[self.clone] = changes.applied(self.files[self.clone], {words[-2]: new})
+            else:
+                Clone(self).engine.up(message="")
+        except UpdateError:
+            return 1
+        except (Killed, KeyboardInterrupt):
+            return 130
+        return 0
+
+    def situation(self) -> Situation:
+        """Return what `ops status` would find on the laptop."""
+        _current[:] = [self]
+        self.clone = "laptop"
+        stack = Clone(self)
+        found = [*losses.findings(stack, self.losses), *self.pod_findings()]
+        found += [
+            Finding(one.name, "scaled manually", "", "", "", kind=Kind.DRIFT)
+            for one in self.production.drifts
+        ]
+        situation = Live.of(stack).situation(stack, found)
+        return replace(situation, now=datetime.fromisoformat(TIME))
+
+    def advice(self) -> Advice:
+        situation = self.situation()
+        advice = next_steps(situation)[1]
+        assert [one.fix for one in with_advice(situation)][:1] in ([], [advice.render()])
+        return advice
+
+    # What production does
+
+    @property
+    def losses(self) -> losses.Losses:
+        lost = losses.Losses(lost=["honeydue-1"], majority_lost=True)
+        return losses.Losses(["honeydue-1"]) if self.has_servers else lost
+
+    def crashes(self, service: str, release: Values) -> bool:
+        if self.flaws.get(release[COMMIT]) == f"{service} crashes":
+            return service == "api" or release[WORKERS] != 0
+        is_broken = (
+            self.is_too_old(release)
+            or release[COLOR] == BAD_COLOR
+            or release[REDIS] in self.full_redis
+        )
+        return service == "api" and is_broken
+
+    def is_too_old(self, release: Values) -> bool:
+        """Return True if a later commit's migration has made the schema unusable for this one."""
+        newest = max(self.migrated.get(release[DATABASE], ()), default="")
+        breaking = (one for one in self.flaws if "migration" in self.flaws[one])
+        return any(release[COMMIT] < one <= newest for one in breaking)
+
+    def pod_findings(self) -> Iterator[Finding]:
+        for name, release in self.pods.items():
+            if name != "redis" and self.crashes(name, release):
+                yield Finding(name, "CrashLoopBackOff", "", "", "", kind=Kind.RELEASE, service=name)
+        if "redis" in self.pods and (memory := self.pods["redis"][REDIS]) in self.full_redis:
+            size = str(int((memory or "256Mi").removesuffix("Mi")) * 2**20)
+            info = {"maxmemory": size, "used_memory": size, "maxmemory_policy": "noeviction"}
+            (problem,) = health.redis_problems(info | {"mem_not_counted_for_evict": "0"}, {})
+            yield replace(Finding.of(problem), kind=Kind.POD, service="redis")
+
+    def update(self, plan: Plan) -> None:
+        """Run `pulumi up`. Raises what `ops` would see."""
+        accident = self.accidents.pop(0) if self.accidents else None
+        if accident == "early Ctrl-C":
+            raise KeyboardInterrupt
+        if not self.has_servers and plan.operation.action != "rebuild":
+            raise UpdateError([("", "etcd has lost its quorum")])
+        if not plan.has_revision:
+            return
+        release, migrated = values(plan.settings.config), self.migrated
+        if plan.migrations:
+            before = migrated.get(release[DATABASE], frozenset())
+            self.migrated = migrated | {release[DATABASE]: before | {release[COMMIT]}}
+            self.migrated[f"backup{self.history.next_number}"] = before
+        end = self._end(plan, release, accident)
+        try:
+            for observe in self.observers:
+                observe(self, Run(plan, end, self.words, self.clone))
+        except AssertionError as error:  # The command would catch an `Exception`.
+            pytest.fail(str(error))
+        self._roll_out(plan, release, end)
+        if accident in ("kill", "Ctrl-C"):
+            raise Killed if accident == "kill" else KeyboardInterrupt
+        if end != "passes":
+            raise UpdateError([("", f"the update {end}")])
+
+    def _end(self, plan: Plan, release: Values, accident: Accident | None) -> End:
+        if accident:
+            return "times out" if accident == "timeout" else "is killed"
+        starts_pods = plan.deploys or not self.pods
+        if starts_pods and self.crashes("api", release):
+            return "fails"
+        return "fails halfway" if starts_pods and self.crashes("worker", release) else "passes"
+
+    def _roll_out(self, plan: Plan, release: Values, end: End) -> None:
+        """A failing api leaves its old pods serving, but the worker's old pod is always stopped."""
+        if not self.pods or (plan.deploys and end in ("passes", "fails halfway")):
+            self.pods = dict.fromkeys(("api", "worker", "redis"), release)
+        self.has_servers = True
+        self.production = self.production.run(plan, end)
+
+    def lose_servers(self) -> None:
+        self.has_servers, self.pods = False, {}
+        self.production = replace(self.production, drifts=())
+
+
+class _Settings(StackSettings):
+    """A stack file in memory. `store[key]` holds its config."""
+
+    def __init__(self, store: dict[str, Config], key: str) -> None:
+        super().__init__(_cli(key))
+        self.store, self.key = store, key
+        self.file = mock.NonCallableMock(read_text=str)
+        self.file.name = "Pulumi.prod.yaml"
+
+    def written(self) -> dict[str, Any]:
+        return dict(self.store[self.key])
+
+    def decrypted(self) -> dict[str, Any]:
+        return self.written()
+
+    def set(self, path: str, new: Any, **_: bool) -> None:
+        self.store[self.key] = changes.applied(self.written(), {path: new})
+
+
+class _Anything:
+    """A backend, engine or cluster whose other methods do nothing."""
+
+    def __init__(self, **known: Any) -> None:
+        vars(self).update(known)
+
+    def __getattr__(self, _: str) -> Callable[..., Any]:
+        return lambda *_, **__: ()
+
+
+class Clone(Stack):
+    """The stack, as the world's current clone sees it."""
+
+    def __init__(self, world: World, settings: _Settings | None = None) -> None:
+        self.world, self.name, self.named, self.changes = world, "prod", False, []
+        self.folder = Path(world.clone)
+        self.settings = settings or _Settings(world.files, world.clone)
+        self.backend: Any = _Anything(state=lambda: {"resources": []}, url=str)
+        self.engine: Any = _Anything(up=self._up, warnings=[], log="")
+
+    def _up(self, **_: Any) -> None:
+        self.changes.append("api")
+        self.world.update(plan_of(self.world.production, self, self.folder))
+
+    @contextmanager
+    def draft(self, *, empty: bool = False) -> Iterator[Stack]:
+        store: dict[str, Config] = {"draft": {} if empty else self.settings.written()}
+        draft = Clone(self.world, _Settings(store, "draft"))
+        draft.changes = self.changes
+        yield draft
+
+    @contextmanager
+    def in_advice(self) -> Iterator[None]:
+        yield
+
+    def releases(self) -> History:
+        return self.world.history
+
+    def outputs(self) -> dict[str, Any]:
+        return {"adminKubeconfig": ""}
+
+    def is_reachable(self) -> bool:
+        return self.world.has_servers
+
+    def connect(self) -> Any:
+        return _Anything()
+
+
+_current: Final[list[World]] = []
+_releases: Final[dict[object, tuple[Settings, Release]]] = {}
+_derive_release: Final = Release.of
+_command: Final = cache(cli.command)
+
+
+@cache
+def _cli(name: str) -> Cli:
+    return Cli("prod", Path(name))
+
+
+def _cached_release(settings: Settings, known: Digests) -> Release:
+    """Derive each release once, which halves the time of a sequence. Settings are cached too."""
+    keys = (build.key(name) for name, build in settings.builds.items())
+    key = id(settings), *map(known.get, keys)
+    if key not in _releases:
+        _releases[key] = settings, _derive_release(settings, known)
+    return _releases[key][1]
+
+
+def _inspect(*_: object) -> Inspection:
+    if not _current[0].has_servers:
+        raise UnreachableError("no API server is reachable")
+    return Inspection(_current[0].production.drifts)
+
+
+@contextmanager
+def _lock(*_: object) -> Iterator[None]:
+    _inspect()
+    yield
+
+
+def _preflight(rebuild: Rebuild) -> list[Any]:
+    rebuild.losses, rebuild.knows_losses = _current[0].losses, True
+    rebuild.digests = dict(rebuild.settings.images)
+    return []
+
+
+def install(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replace everything that the commands would ask of the outside."""
+    for name in (
+        *("commands.repair.complete_state", "commands.repair.break_locks"),
+        *("commands.repair.refuse_during_maintenance", "commands.rollback.save_file"),
+        *("release.apply.break_cluster_lock", "release.apply.break_pulumi_lock"),
+        *("rebuild.steps._divert_traffic_and_claim_stack", "rebuild.steps._prepare"),
+        *("rebuild.steps._require_healthy", "release.commits.build.left_out"),
+    ):
+        monkeypatch.setattr(f"ops.{name}", lambda *_, **__: ())
+    for name in ("release.apply.acquire_lock", "commands.repair.acquire_lock_if_possible"):
+        monkeypatch.setattr(f"ops.{name}", _lock)
+    planning = "honeydue.release.planning"
+    for name in ("ops.pulumi.settings", f"{planning}.restore", f"{planning}.next_steps"):
+        monkeypatch.setattr(f"{name}.parse", lambda _, config: settings_of(config))
+    monkeypatch.setattr(Release, "of", _cached_release)
+    replacements: dict[str, Any] = {
+        "ops.rebuild.steps.acquire_lock_if_possible": _lock,
+        "ops.rebuild.preflight.run": _preflight,
+        "ops.commands.rollback.Cloudflare": lambda *_, **__: _Anything(),
+        "ops.release.advice.diagnose": lambda _: _current[0].pod_findings(),
+        "ops.release.apply.traffic.read": lambda *_: _Anything(requests=[]),
+        "honeydue.release.smoke_test.check_urls": lambda _: [],
+    }
+    for name, replacement in replacements.items():
+        monkeypatch.setattr(name, replacement)
+    monkeypatch.setattr(Stack, "open", lambda: Clone(_current[0]))
+    monkeypatch.setattr(Commands, "_check", lambda *_: None)
+    monkeypatch.setattr(Inspection, "of", _inspect)
+    monkeypatch.setattr(losses.Losses, "of", lambda _: _current[0].losses)
+    monkeypatch.setattr(Origin, "of", lambda folder: Origin(f"anna@{folder}", "/infra"))
+    monkeypatch.setattr(Checkout, "short", lambda _, name: name.replace("HEAD", _current[0].head))
+    monkeypatch.setattr(Checkout, "is_ancestor", lambda _, commit, of: commit < of)
