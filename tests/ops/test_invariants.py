@@ -87,6 +87,10 @@ class Checked(World):
     def intended(self) -> Values:
         return [self.deployed, *(one for one in self.rollbacks if one not in self.failed)][-1]
 
+    @property
+    def cannot_restore(self) -> bool:
+        return any(one in self.failed for one in (self.deployed, *self.rollbacks))
+
     def copy(self) -> Any:
         return super().copy()
 
@@ -296,11 +300,12 @@ def take(world: Checked, step: Step, *, is_first: bool) -> None:
 
 def check_decision(world: Checked, advice: Advice) -> None:
     """A decision has a reason, and none of its complete commands is refused."""
-    has_failed = any(one in world.passed or one in world.rollbacks for one in world.failed)
     has_edits = any(step.purpose.startswith("or first remove") for step in advice.steps)
     is_unexplained = not (world.tried or advice.is_decision) and [*world.pod_findings()]
     has_dangers = any(step.dangers for step in advice.steps)
-    assert has_failed or has_edits or is_unexplained or has_dangers, f"9: no reason for {advice}"
+    assert world.cannot_restore or has_edits or is_unexplained or has_dangers, (
+        f"9: no reason for {advice}"
+    )
     for step in advice.steps:
         needs_an_edit = step.purpose.endswith("then") or " logs " in step.command
         if step.command and not (needs_an_edit or step.loses_data):
@@ -313,7 +318,7 @@ def check_data_loss(world: Checked, advice: Advice) -> None:
     if not losing:
         return
     assert advice.steps[0] not in losing, "10: it is never first"
-    assert any(one in world.passed + world.rollbacks for one in world.failed), "10: it has failed"
+    assert world.cannot_restore, "10: it has failed"
     backups = [world.migrated[name] for name in re.findall(r"restore (backup\d+)", str(losing))]
     for backup in backups:
         attempted = {one[COMMIT] for one in world.tried} - {one[COMMIT] for one in world.passed}
@@ -445,6 +450,7 @@ MORE: Final[dict[str, Event]] = EVENTS | {
     "a rollback with consent": typing("ops rollback --allow-danger"),
     "a rollback of the code": typing("ops rollback --code-only"),
     "a rollback of the code that is killed": during(typing("ops rollback --code-only"), "kill"),
+    "an old commit with consent": typing("ops deploy a000001 --allow-danger"),
     "a repair": typing("ops repair"),
     "a repair that is interrupted": during(typing("ops repair"), "Ctrl-C"),
     "a rebuild": typing("ops rebuild"),

@@ -296,9 +296,9 @@ def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]
 
 
 def _failed_restore(history: History) -> Revision | None:
-    """Return the last run that failed through the fault of a release that used to work."""
-    known = {one.release for one in history.targets}
-    failed = [one for key, one in history.failures.items() if one.rollback_to or key in known]
+    """Return the last run in which a restored release, or the deployed one, was unable to run."""
+    deployed = history.targets[-1].release
+    failed = [one for key, one in history.failures.items() if one.rollback_to or key == deployed]
     return max(failed, key=lambda one: one.number, default=None)
 
 
