@@ -63,7 +63,7 @@ def applied(config: Config, change: Change) -> dict[str, Any]:
         *parents, last = path.split(".")
         section = result
         for key in parents:
-            section[key] = section.get(key) or {}
+            section[key] = section[key] if isinstance(section.get(key), dict) else {}
             section = section[key]
         if new is None:
             del section[last]

@@ -55,10 +55,12 @@ class Checkout:
             f"{distance} than {old}: {sanitize(self._git('log', '-1', '--format=%s', new) or '')}"
         )
 
-    def is_ancestor(self, commit: str, of: str) -> bool | None:
-        """Return True if `commit` is an ancestor of `of`, or None if git does not have both."""
-        missing = self._git("rev-list", "-1", f"{of}..{commit}")
-        return None if missing is None else not missing
+    def has(self, commit: str) -> bool:
+        return self._git("cat-file", "-e", f"{commit}^{{commit}}") is not None
+
+    def has_commits_beyond(self, commit: str, other: str) -> bool:
+        """Return True if git has both commits, and `commit` is not an ancestor of `other`."""
+        return bool(self._git("rev-list", "-1", f"{other}..{commit}"))
 
     def head_after(self, commit: str) -> str:
         """Return the short hash of HEAD if HEAD is ahead of `commit`, otherwise ""."""

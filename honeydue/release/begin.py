@@ -20,6 +20,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
 from honeydue.clients.pulumi_internals import all_config
 from honeydue.config import alerts, checks, operation, overrides, parsing, services, stacks
+from honeydue.config.base import INHERITED
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.operation import Restore
 from honeydue.config.settings import Settings
@@ -85,7 +86,7 @@ def read_plan() -> Plan:
 
 def in_clone(plan: Plan, project: Path) -> Plan:
     """Add to a plan what depends on where it runs: the clone, and the age of its commits."""
-    intended = None if plan.target else restore.intended_release(plan.history)
+    intended = None if plan.target else plan.history.intended_release
     running = intended.commits if intended else {}
     pairs = {
         (commit, running[name]): plan.settings.services[name]
@@ -101,15 +102,13 @@ def in_clone(plan: Plan, project: Path) -> Plan:
 
 
 def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> bool:
-    """Return True if `commit` is an ancestor of `other`.
-
-    A stale checkout does not have `other`. The order of their first deploys decides then.
-    """
-    if (is_ancestor := checkout.is_ancestor(commit, other)) is not None:
-        return is_ancestor
+    """Return True if `commit` is, or may be, an ancestor of the running commit `other`."""
+    if checkout.has(commit):
+        return not checkout.has_commits_beyond(commit, other) and other != INHERITED
+    # Without a checkout, the order of their first deploys decides.
     succeeded = (one for one in history.revisions if one.has_succeeded)
     deployed = [name for one in succeeded for name in one.commits.values()]
-    return commit in deployed[: deployed.index(other)] if other in deployed else False
+    return commit in deployed[: deployed.index(other)]
 
 
 def _name_the_stack_in_advice(stack: str) -> None:

@@ -171,6 +171,20 @@ class History(Stored):
         return {one.release or deployed: one for one in self.attempts if one.cause == "release"}
 
     @property
+    def intended(self) -> Revision | None:
+        """The revision whose release should be running. None before the first successful deploy.
+
+        It is the operator's unfinished rollback, unless its release has proved unable to run.
+        Otherwise it is the deployed revision.
+        """
+        rollbacks = (one for one in reversed(self.unfinished) if one.action == "rollback")
+        return next((one for one in rollbacks if one.release not in self.failures), self.deployed)
+
+    @property
+    def intended_release(self) -> Release | None:
+        return self.release_of(self.intended) if self.intended else None
+
+    @property
     def live(self) -> list[Revision]:
         """The revisions whose settings production may be using.
 
@@ -206,7 +220,8 @@ class History(Stored):
             if revision.release and revision.has_succeeded:
                 rolled_back -= own
                 recent.clear()
-            recent |= own
+            if revision.cause != "platform":  # Otherwise nothing speaks against its commits.
+                recent |= own
         return rolled_back
 
     def release_of(self, revision: Revision) -> Release:

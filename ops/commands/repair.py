@@ -6,7 +6,6 @@ It first reconciles the Pulumi state with the existing resources (ops/vendors/st
 from __future__ import annotations
 
 from honeydue import commands
-from honeydue.config.changes import short_name
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.dangers import dangers
@@ -64,8 +63,7 @@ def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: b
     with live.running(plan.operation):
         complete_state(stack)
         say(f"restore {plan.target}, on the stack {stack.name}", "bold")
-        steps = show_preview(stack)
-    found = [*dangers(plan), *([] if _only_resumes(plan) else losses(steps))]
+        found = [*dangers(plan), *losses(show_preview(stack))]
     require_consent(stack, plan, found, commands.ops("repair"), allowed=allow_danger)
     if not confirmed("Apply these changes?", yes=yes):
         return apply.decline(dry_run=False)
@@ -73,9 +71,3 @@ def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: b
     with advising(stack):
         run_restore(stack, live, plan, clock)
     return apply.conclude(stack, live.history, clock, Outcome.DONE)
-
-
-def _only_resumes(plan: Plan) -> bool:
-    """Return True if the operator has already accepted these changes, for an unfinished run."""
-    accepted = {name for one in plan.history.attempts for name in one.changed}
-    return bool(accepted) and accepted.issuperset(map(short_name, plan.changes))

@@ -10,7 +10,7 @@ from honeydue.config.changes import SERVICES, value
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout
-from honeydue.release.planning.restore import commits_to_set, intended_release
+from honeydue.release.planning.restore import commits_to_set
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 
@@ -35,11 +35,11 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 
 def running_commits(stack: Stack) -> dict[str, str]:
     """Return the commits of the intended release that the stack file does not have, by path."""
-    if not (release := intended_release(stack.releases())):
+    if not (release := stack.releases().intended_release):
         raise OpsError("no release is running yet", f"deploy one: {commands.pulumi('up')}")
     commits = commits_to_set(stack.settings.written(), release.settings)
     for path, commit in commits.items():
-        say(f"{path} will be set to {commit}, the running commit.")
+        say(f"{path} will be set to {commit}, as in the release that should run.")
     return _with_new_services(stack, commits)
 
 

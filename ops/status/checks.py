@@ -333,7 +333,7 @@ def _drifted(drift: Drift) -> Finding:
         cause += ". This was a manual change, which the suggested fix will revert"
         if drift.adoption:
             deploy = commands.ops("deploy --settings-only")
-            cause += f"; to keep it instead, run `{drift.adoption} && {deploy}`"
+            cause += f"; to keep it and apply the stack file, run `{drift.adoption} && {deploy}`"
     return Finding(drift.name, _symptom(drift), "", cause, "", not is_harmless, kind=Kind.DRIFT)
 
 

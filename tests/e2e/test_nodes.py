@@ -75,7 +75,8 @@ def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, us
         assert operator.changes() == {}
         lines(operator, *NODES)
         operator.kill_at("removing honeydue-5", *up)
-        operator.must(*OPS, "repair", "--yes")
+        assert "will be deleted or replaced" in operator.run(*OPS, "repair", "--yes").out
+        operator.must(*OPS, "repair", "--yes", "--allow-danger")
     assert [response for response in responses if response[1] != 200] == []
     assert operator.servers() == before
     assert operator.ready_nodes() == names_in_dns(operator) == NODES

@@ -69,6 +69,8 @@ class Checked(World):
     passed: tuple[Values, ...] = ()
     tried: tuple[Values, ...] = ()
     """The releases that were tried after the last successful one."""
+    suspects: tuple[str, ...] = ()
+    """The commits of `tried`, unless the platform was at fault."""
     failed: tuple[Values, ...] = ()
     """The releases that have crashed since the last successful run."""
     rollbacks: tuple[Values, ...] = ()
@@ -197,9 +199,11 @@ def check_summary(world: Checked, run: Run) -> None:
 
 def check_migration(world: Checked, run: Run, new: Values) -> None:
     plan = run.plan
-    differs = any(new[path] != world.deployed[path] for path in (COMMIT, DATABASE))
+    done = [(old[COMMIT], old[DATABASE]) for old in (world.deployed, world.intended)]
+    differs = (new[COMMIT], new[DATABASE]) not in done
     assert bool(plan.migrations) == (differs and not plan.target), "the one rule"
-    needs_a_backup = bool(plan.migrations and plan.settings.database.backups)
+    has_new_code = new[COMMIT] != world.deployed[COMMIT] and not plan.target
+    needs_a_backup = bool((plan.migrations or has_new_code) and plan.settings.database.backups)
     assert plan.takes_a_backup == needs_a_backup, "5: a backup precedes each migration"
 
 
@@ -211,17 +215,17 @@ def record(world: Checked, run: Run, new: Values) -> None:
     world.runs += 1
     world.infrastructure = values(config, INFRASTRUCTURE)
     if deploys and run.words[1] == "rollback":
-        left = {old[COMMIT] for old in (world.deployed, *world.tried)} - {new[COMMIT]}
-        world.rolled_back |= left
+        world.rolled_back |= {world.deployed[COMMIT], *world.suspects} - {new[COMMIT]}
         world.rollbacks += (new,)
     if run.end == "passes":
         world.failed = ()
     if run.end == "passes" and deploys:
         world.used, world.passed, world.live = (*world.used, new), (*world.passed, new), 1
-        world.tried = world.rollbacks = ()
+        world.tried = world.rollbacks = world.suspects = ()
         world.rolled_back -= {new[COMMIT]}
     elif deploys:
         world.tried += (new,)
+        world.suspects += () if run.end == "times out" else (new[COMMIT],)
     if run.end == "fails halfway" and deploys:
         world.used, world.live = (*world.used, new), world.live + 1
     if run.end.startswith("fails"):
@@ -307,14 +311,13 @@ def check_decision(world: Checked, advice: Advice) -> None:
         f"9: no reason for {advice}"
     )
     for step in advice.steps:
-        needs_an_edit = step.purpose.endswith("then") or " logs " in step.command
-        if step.command and not (needs_an_edit or step.loses_data):
+        is_simulated = not re.search("ops (logs|database|releases)", step.command)
+        if step.command and is_simulated and not step.purpose.endswith("then"):
             take(world.copy(), step, is_first=False)
 
 
 def check_data_loss(world: Checked, advice: Advice) -> None:
-    losing = [step for step in advice.steps if step.loses_data]
-    assert losing == [step for step in advice.steps if "ops database" in step.command]
+    losing = [step for step in advice.steps if "ops database" in step.command]
     if not losing:
         return
     assert advice.steps[0] not in losing, "10: it is never first"

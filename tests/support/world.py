@@ -417,4 +417,5 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(losses.Losses, "of", lambda _: _current[0].losses)
     monkeypatch.setattr(Origin, "of", lambda folder: Origin(f"anna@{folder}", "/infra"))
     monkeypatch.setattr(Checkout, "short", lambda _, name: name.replace("HEAD", _current[0].head))
-    monkeypatch.setattr(Checkout, "is_ancestor", lambda _, commit, of: commit < of)
+    monkeypatch.setattr(Checkout, "has", lambda *_: True)
+    monkeypatch.setattr(Checkout, "has_commits_beyond", lambda _, commit, other: commit > other)

@@ -18,7 +18,6 @@ class Step:
     command: str = ""
     dangers: tuple[str, ...] = ()
     """What the operator accepts by running the command."""
-    loses_data: bool = False
 
     def __str__(self) -> str:
         return ": ".join(filter(None, (self.purpose, self.command)))

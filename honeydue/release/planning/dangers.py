@@ -13,7 +13,6 @@ from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
 from honeydue.release.history import History, Origin, Revision
 from honeydue.release.planning.advice import Step
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import intended_release
 from honeydue.release.release import Release, longest_prefix
 
 _AT_HETZNER: Final = ("operator", "cluster", "k3s", "protect", "hcloudToken")
@@ -102,7 +101,7 @@ def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
 def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
     """Yield the commits that the operator has rolled back, or that would undo a later deploy."""
     rolled_back = plan.history.rolled_back_commits
-    intended = intended_release(plan.history)
+    intended = plan.history.intended_release
     assert intended
     alternative = None
     if not plan.target and rolled_back.isdisjoint(intended.commits.values()):
@@ -113,7 +112,8 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
                 f"commit {commit} was rolled back, and will be deployed again", alternative
             )
         elif commit in plan.older_commits:
-            text = f"commit {commit} is older than {intended.commits[name]}, which will be undone"
+            running = intended.commits[name]
+            text = f"commit {commit} is older than {running}, or its checkout needs a `git pull`"
             yield Danger(text, alternative)
 
 
@@ -124,7 +124,10 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
         keep = Step(f"to keep {drift.name} as it is, first run", drift.adoption)
         if plan.target:  # A restore would ignore the setting.
             deploy = commands.ops("deploy --settings-only")
-            keep = Step(f"to keep {drift.name} as it is", f"{drift.adoption} && {deploy}")
+            keep = Step(
+                f"to keep {drift.name} as it is, and apply the stack file",
+                f"{drift.adoption} && {deploy}",
+            )
         text = f"a manual change to {drift.name} will be reverted: {drift}"
         yield Danger(text, keep if drift.adoption else None)
 
@@ -161,7 +164,7 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
     for last in plan.history.unfinished[-1:]:
         settings = plan.history.release_of(last).settings
-        is_from_file = last.action == plan.operation.action == "rebuild" and not last.rollback_to
+        is_from_file = last.action == "rebuild" and not last.rollback_to
         if is_from_file and changes.difference(settings, plan.release.settings):
             yield Danger("the settings of an unfinished `ops rebuild --from-file` will be reverted")
 

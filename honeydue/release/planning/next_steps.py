@@ -133,16 +133,19 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         return Advice([Step(wait)])
     if finding.kind in (Kind.POD, Kind.RELEASE):
         return _service(situation, finding)
-    return _recovery(situation)
+    advice = _recovery(situation)
+    if finding.kind is Kind.ROUTE:  # Only a repair can tell whether Cloudflare has drifted.
+        otherwise = Step("if that changes nothing, look at Traefik", commands.ops("logs traefik"))
+        return replace(advice, steps=[*advice.steps, otherwise])
+    return advice
 
 
 def _rebuild(situation: Situation) -> Advice:
     command = commands.ops("rebuild")
-    intended = restore.intended(situation.history, "rebuild")
-    if not intended:
+    history = situation.history
+    if not (history.intended and (intended := restore.intended(history, "rebuild"))):
         return Advice([Step("to create the missing servers", command)])
-    release = situation.history.revision(intended.settings_revision).release
-    if failed := situation.history.failures.get(release):
+    if failed := history.failures.get(history.intended.release):
         fix = f"{failed} failed. To rebuild with a fix, put it in the stack file, then"
         retry = "if it failed only because servers were lost"
         return Advice([Step(fix, f"{command} --from-file"), Step(retry, command)], is_decision=True)
@@ -154,7 +157,7 @@ def _service(situation: Situation, finding: Finding) -> Advice:
     history = situation.history
     own = Step(f"to fix {finding.about}", finding.fix or commands.ops(f"logs {finding.service}"))
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
-    if history.attempts:
+    if history.attempts and finding.change is None:  # Otherwise the fix is a deploy.
         recovery = _recovery(situation)  # It may need no decision once the service works.
         others = () if recovery.is_decision else recovery.steps
         return replace(advice, steps=[*advice.steps, *others])
@@ -166,7 +169,7 @@ def _service(situation: Situation, finding: Finding) -> Advice:
 
 def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
     """Leave it to the operator if a fix that deploys the stack file would do more than it says."""
-    intended = restore.intended_release(situation.history)
+    intended = situation.history.intended_release
     edited = replace(situation, file=changes.applied(situation.file or {}, change))
     if not (intended and (plan := _plan_of_the_file(edited, intended))):
         return Advice([fix])
@@ -197,10 +200,17 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
     history = situation.history
     if not history.deployed or history.deployed.action == "rollback":
         return None
-    age = situation.now - datetime.fromisoformat(history.source_of(history.deployed).time)
+    deploy = history.source_of(history.deployed)
     previous = restore.earlier(history, history.deployed)[:1]
-    is_ours = service in history.deployed.images or _replaces_pods(history, previous, service)
-    return previous[0] if previous and is_ours and age < RECENT else None
+    if not previous or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
+        return None
+    is_edited = any(name.startswith(f"services.{service}.") for name in deploy.changed)
+    is_migrated = deploy.migrations and service in deploy.images
+    return (
+        previous[0]
+        if is_edited or is_migrated or _replaces_pods(history, previous, service)
+        else None
+    )
 
 
 def _recovery(situation: Situation) -> Advice:
@@ -213,9 +223,15 @@ def _recovery(situation: Situation) -> Advice:
         return Advice([*_options(situation, failed)], is_decision=True)
     purpose = f"to restore {history.revision(intended.revision)}"
     advice = _restore(situation, intended, purpose, commands.ops(action))
-    if any(one.action == "deploy" and one.cause != "release" for one in history.unfinished[-1:]):
-        return replace(advice, steps=[*advice.steps, Step("or rerun the deploy to resume it")])
-    return advice
+    return replace(advice, steps=[*advice.steps, *_besides_a_restore(history)])
+
+
+def _besides_a_restore(history: History) -> Iterator[Step]:
+    for last in history.unfinished[-1:]:
+        if not last.rollback_to and last.cause != "release":
+            yield Step(f"or rerun the {last.action} to resume it")
+    if sum(bool(one.rollback_to) for one in history.attempts) > 1:
+        yield Step("if it keeps failing, roll back to another revision", commands.ops("releases"))
 
 
 def _first_deploy(history: History) -> Advice:
@@ -305,16 +321,15 @@ def _failed_restore(history: History) -> Revision | None:
 def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     """Yield what the operator can still do. Steps that lose data come last."""
     history = situation.history
-    intended = restore.intended(history, "rollback")
-    assert intended
-    assert history.deployed
-    target = history.revision(failed.rollback_to or history.deployed.number)
+    operation = restore.intended(history, "rollback")
+    assert operation
+    intended = history.revision(operation.revision)
+    target = history.revision(failed.rollback_to or history.targets[-1].number)
     migrations = restore.later_schema_changes(history, target.number, target.database)
     yield Step("to fix the code, commit the fix, then", commands.ops("deploy"))
-    if not history.rolled_back_commits & {*history.revision(intended.revision).commits.values()}:
+    if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", commands.ops("deploy --settings-only"))
-    others = [history.revision(intended.revision)]
-    others += [] if migrations else restore.earlier(history, target)
+    others = [intended, *([] if migrations else restore.earlier(history, target))]
     for other in [one for one in others if one.release not in history.failures][:1]:
         yield from _rollback(situation, other, f"to return to {other}")
     yield from _migrated_release(situation, failed)
@@ -334,15 +349,16 @@ def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
     for one in [one for one in history.unfinished if one.migrations and one.went_live][-1:]:
         if one.failed_service not in one.images.keys() - {failed.failed_service}:
             return
-        stop = {f"{SERVICES}.{one.failed_service}.replicas": 0}
-        with suppress(SettingsError):
-            config = changes.applied(history.config_of(history.release_of(one)), stop)
-            plan = Plan(history, parse(situation.stack, config), drifts=situation.drifts)
+        release, file = history.release_of(one), situation.file or history.config
+        change = restore.code_to_set(file, release.settings)
+        change[f"{SERVICES}.{one.failed_service}.replicas"] = 0
+        edited = replace(situation, file=changes.applied(file, change))
+        if plan := _plan_of_the_file(edited, release):
             deploy = commands.ops(f"deploy {one.commit or '--settings-only'}")
+            change.pop(changes.RELEASE, None)
             purpose = f"to run {one}, which migrated the database, without its {one.failed_service}"
-            yield _with_consent(
-                plan, purpose, " && ".join([*restore.config_commands(stop), deploy])
-            )
+            line = " && ".join([*restore.config_commands(change), deploy])
+            yield _with_consent(plan, purpose, line)
 
 
 def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]:
@@ -363,7 +379,7 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
             purpose = f"to restore the backup before {one}, and lose all writes since {time} UTC"
             name = shlex.quote(f"{one.database.partition('/')[2]}_before_{one.number}")
             command = f"database restore {one.backup} {name}"
-        yield Step(purpose, commands.ops(command), loses_data=True)
+        yield Step(purpose, commands.ops(command))
 
 
 def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step]:
@@ -374,7 +390,7 @@ def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step
     deploy = commands.ops("deploy --settings-only --allow-danger")
     taken_by = next((one.number for one in history.revisions if one.backup == backup), 0)
     for before in [one for one in history.targets if one.number < taken_by][-1:]:
-        intended = restore.intended_release(history)
+        intended = history.intended_release
         code = restore.code_to_set(file, history.release_of(before).settings)
         if code or (intended and intended.images != before.images):
             line = " && ".join([*restore.config_commands(code), commands.pulumi("up")])

@@ -31,7 +31,7 @@ class Plan:
     """The digests of this deploy's container images. Empty until they are built."""
     origin: Origin = field(default_factory=Origin)
     older_commits: Collection[str] = ()
-    """The commits to deploy that are ancestors of those in the intended release."""
+    """The commits to deploy that are older than those of the intended release, or may be."""
 
     @property
     def target(self) -> Revision | None:
@@ -108,13 +108,14 @@ class Plan:
     def migrations(self) -> list[Service]:
         """The `preDeploy` jobs (usually database migrations) that this deploy must run.
 
-        A job runs if its image, command or database has changed since the last successful deploy.
+        A job runs if its image, command or database has changed since the last successful deploy,
+        unless the deploy returns to those of an unfinished rollback.
         """
         if self.operation.no_migration:
             return []
-        current = self.history.current
-        deployed_jobs = services.pre_deploy_jobs(self.deployed_services)
-        done = [_migration(current, job) for job in deployed_jobs] if current else []
+        history, deployed_jobs = self.history, services.pre_deploy_jobs(self.deployed_services)
+        releases = filter(None, (history.current, history.intended_release))
+        done = [_migration(release, job) for release in releases for job in deployed_jobs]
         jobs = services.pre_deploy_jobs(self.settings.services)
         return [job for job in jobs if _migration(self.release, job) not in done]
 
@@ -274,4 +275,10 @@ class Plan:
 
 
 def _migration(release: Release, job: Service) -> tuple[object, ...]:
-    return job.name, release.images[job.service_name], job.entrypoint, job.command, release.database
+    return (
+        job.name,
+        release.images.get(job.service_name),
+        job.entrypoint,
+        job.command,
+        release.database,
+    )

@@ -19,23 +19,13 @@ from honeydue.release.release import Release
 
 
 def intended(history: History, action: RestoreAction) -> Restore | None:
-    """Return the operation that restores the intended release: the one that should be running.
-
-    It is the target of the operator's unfinished rollback, unless that release has proved unable to
-    run. Otherwise it is the deployed release. There is none before the first successful deploy.
-    """
-    for one in reversed(history.unfinished):
-        if one.action == "rollback" and one.rollback_to and one.release not in history.failures:
-            settings_from = one.number if one.code_only else None
-            return Restore(action=action, revision=one.rollback_to, settings_from=settings_from)
-    return Restore(action=action, revision=history.deployed.number) if history.deployed else None
-
-
-def intended_release(history: History) -> Release | None:
-    """Return the settings and images that `intended` restores."""
-    if not (operation := intended(history, "repair")):
+    """Return the operation that restores `History.intended`, or None if there is none."""
+    if not (one := history.intended):
         return None
-    return history.release_of(history.revision(operation.settings_revision))
+    if one.has_succeeded or not one.rollback_to:
+        return Restore(action=action, revision=one.number)
+    settings_from = one.number if one.code_only else None
+    return Restore(action=action, revision=one.rollback_to, settings_from=settings_from)
 
 
 def choose_rollback(
@@ -49,6 +39,9 @@ def choose_rollback(
     if not (operation := intended(history, "rollback")):
         what = "there is nothing to roll back to: no deploy has succeeded"
         raise OpsError(what, commands.ops("status"))
+    if not wanted and any(one.action == "rollback" for one in history.failures.values()):
+        what = "the release of your last rollback is unable to run, so specify a revision"
+        raise OpsError(what, f"to see your options: {commands.ops('status')}")
     # A failed repair or rebuild of the deployed release leaves nothing to undo.
     can_undo = any(
         one.release or one.action not in ("repair", "rebuild") for one in history.attempts
@@ -68,12 +61,13 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
     `--code-only`, it begins with N, whose settings have not been restored yet.
     """
     before = history.source_of(revision).number + revision.code_only
-    rejected = {revision.release}
+    rejected, commits = {revision.release}, history.rolled_back_commits
     found = []
     for one in reversed(history.targets):
         if one.number < before and one.release not in rejected:
             rejected.add(one.release)
-            found += [] if one.status == "rolled-back" else [one]
+            if one.status != "rolled-back" and commits.isdisjoint(one.commits.values()):
+                found.append(one)
     return found
 
 
@@ -148,7 +142,8 @@ def commits_to_set(file: Config, release: Config) -> dict[str, Any]:
 def code_to_set(file: Config, release: Config) -> dict[str, Any]:
     """Like `commits_to_set`, but also for the third-party images of services that are in both."""
     paths = [RELEASE]
-    for name, service in (file.get(SERVICES) or {}).items():
+    for name in release.get(SERVICES) or ():
+        service = changes.value(file, f"{SERVICES}.{name}")
         paths += [f"{SERVICES}.{name}.image"] if changes.value(service, "image") else []
         paths += [f"{SERVICES}.{name}.build.commit"] if changes.value(service, "build.path") else []
     old = {path: changes.value(release, path) for path in paths}

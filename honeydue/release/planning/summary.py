@@ -50,8 +50,8 @@ def summarize(plan: Plan) -> list[Line]:
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
     lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
-    if plan.target:
-        lines += _restore(plan, plan.target)
+    if target := plan.target or _returns_to(plan):
+        lines += _restore(plan, target)
     if plan.reverts_drift:
         lines += _drift(plan)
     for revision in plan.history.unfinished[-3:]:
@@ -152,6 +152,13 @@ def _redis(plan: Plan) -> Iterator[Line]:
         first, *rest = AFTER_A_DATABASE_SWITCH
         yield "database", first
         yield from (("", line) for line in rest)
+
+
+def _returns_to(plan: Plan) -> Revision | None:
+    """Return the intended revision if this deploy returns to its code after an unfinished run."""
+    intended = plan.history.intended
+    is_back = intended and plan.changes_images and intended.images == plan.release.images
+    return intended if is_back else None
 
 
 def _restore(plan: Plan, target: Revision) -> Iterator[Line]:

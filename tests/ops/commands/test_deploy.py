@@ -317,9 +317,12 @@ def test_an_ancestor_of_the_running_commit_is_dangerous(stack: FakeStack, tmp_pa
     stack.release(running, {"app.path": "."})
     assert "ops deploy --settings-only" in refusal(stack, deploy, skipped)
     assert deploy(stack, sibling, yes=True) == 0
+    stack.edit({"release": "bbbbbbb"})
+    stack.engine.up(message="from a commit that this checkout has not fetched")
+    assert "--allow-danger" in refusal(stack, deploy, commit("before a fetch of bbbbbbb"))
 
 
-def test_without_the_running_commit_an_earlier_deploy_counts_as_older(stack: FakeStack) -> None:
+def test_without_a_checkout_an_earlier_deploy_counts_as_older(stack: FakeStack) -> None:
     stack.release("bbbbbbb", {})
     assert "ops deploy aaaaaaa --allow-danger" in refusal(stack, deploy, "aaaaaaa")
 

@@ -154,3 +154,30 @@ def test_the_switch_to_a_backup_before_a_deploy_offers_the_code_that_ran_on_it()
     )
     (nightly,) = ways_to_switch(history, file, "a-nightly-one")
     assert running.command == nightly.command == "ops deploy --settings-only --allow-danger"
+
+
+def test_a_fix_for_redis_is_not_blamed_for_the_errors_that_it_ended() -> None:
+    production = after({}, {"redis.memory": "1Gi"})
+    assert advice(production, finding(Kind.RELEASE, "api")) == "ops logs api"
+
+
+def test_an_unfinished_rebuild_from_the_file_is_not_reverted_without_consent() -> None:
+    file = edited(FIRST, {"secrets.POSTGRES_PASSWORD": "a-rotated-one"})
+    production = after({}).run(after({}).plan(file, action="rebuild"), "times out")
+    assert "ops rollback --allow-danger\n" in advice(production)
+    assert advice(production).endswith("or rerun the rebuild to resume it")
+
+
+def test_a_restore_that_keeps_failing_offers_another_revision() -> None:
+    production = after({}, B)
+    for _ in range(2):
+        production = production.run(production.plan_rollback(), "times out")
+    assert commands(advice(production)) == ["ops rollback", "ops releases"]
+
+
+@pytest.mark.parametrize("section", ["database", "redis", "services"])
+def test_a_malformed_stack_file_does_not_prevent_advice(section: str) -> None:
+    file = {**FIRST, f"honeydue:{section}": "not a section"}
+    redis = finding(Kind.POD, "redis", "the fix", change={"honeydue:redis.memory": "1Gi"})
+    for one in (redis, finding(Kind.DRIFT), finding(Kind.SERVER)):
+        assert advice(after({}), one, file=file)

@@ -398,3 +398,23 @@ def test_restoring_the_earlier_name_of_a_secret_is_not_dangerous() -> None:
     assert not dangers(production.plan_rollback())
     production = after({"secrets.OLD": "a-revoked-value"}, {"secrets.NEW": "another-value"})
     assert texts(production.plan_rollback()) == ["secrets.OLD will return to an earlier value"]
+
+
+def test_after_a_hotfix_a_rollback_skips_the_commit_of_a_killed_rollback() -> None:
+    production = after({}, {"release": "badbad0"})
+    production = production.run(production.plan_rollback(), "is killed")
+    production = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})))
+    assert production.plan_rollback().release.commit == "aaaaaaa"
+
+
+def test_rerunning_a_rollback_whose_release_failed_does_not_go_forward() -> None:
+    production = after({}, {PORT: "2525"})
+    with pytest.raises(OpsError, match="specify a revision"):
+        production.run(production.plan_rollback(), "fails").plan_rollback()
+
+
+def test_a_setting_during_an_unfinished_rollback_runs_no_old_migration() -> None:
+    production = after({}, {"release": "bbbbbbb"})
+    plan = production.run(production.plan_rollback(), "times out").plan(edited(FIRST, {PORT: "1"}))
+    assert not plan.migrations
+    assert "revision 2 (bbbbbbb) ran a migration" in str(summarize(plan))
