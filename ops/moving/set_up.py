@@ -7,7 +7,6 @@ import shlex
 from itertools import count
 from typing import Any
 
-from honeydue.clients.hetzner import Hetzner
 from honeydue.config.changes import ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
 from honeydue.config.redis import RedisSettings
 from honeydue.config.services import pre_deploy_jobs
@@ -54,7 +53,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     imported = TakeOver(
         old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name
     )
-    plain: dict[str, Any] = _names(old, config, settings.hetzner()) | {
+    plain: dict[str, Any] = _names(old, config, stack) | {
         SERVICES: imported.services,
         ENVIRONMENT: imported.environment,
     }
@@ -133,14 +132,14 @@ def report(settings: Settings, kubeconfig: str) -> str:
     return "\n\n".join(filter(None, (running, as_text(CoverageReport(old, settings).lines()))))
 
 
-def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:
+def _names(old: OldApplication, config: dict[str, Any], stack: Stack) -> dict[str, Any]:
     """Return the settings that name the new cluster and its nodes.
 
     The cluster's name comes from the old cluster's images: `shop` for `shop-api`. Nodes are named
     `shop-1`, `shop-2` and so on, skipping names that Hetzner servers already have.
     """
-    name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
-    servers = list(hetzner.servers())
+    name = old.prefix.rpartition("/")[2] or stack.settings.cluster_name
+    servers = list(stack.settings.hetzner().servers())
     free = (node for number in count(1) if (node := f"{name}-{number}") not in servers)
     nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
     return {"honeydue:cluster.name": name, "honeydue:cluster.nodes": nodes}

@@ -22,6 +22,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarStri
 
 from honeydue.config import stacks
 from honeydue.config.changes import ENCRYPTED, IMAGES, INHERITED_VALUES, RELEASE, Change, value
+from honeydue.config.parsing import decoded
 from honeydue.errors import OpsError
 from ops.pulumi.cli import Cli
 
@@ -66,16 +67,14 @@ class SettingsFile:
         return OpsError(what, f"rerun with --stack {close}")
 
     def decrypted(self) -> dict[str, Any]:
-        """Return all settings with plaintext secrets. Requires the passphrase and the backend."""
+        """Return the config as the program gets it. Requires the passphrase and the backend."""
         if self._decrypted is None:
             shown = self._cli.run(
                 "config", "--json", "--show-secrets", f"--config-file={self.file}"
             )
             entries = json.loads(shown)
             config = {key: one.get("objectValue", one["value"]) for key, one in entries.items()}
-            cluster = config.get("honeydue:cluster") or {}
-            config["honeydue:cluster"] = {"name": stacks.cluster(self._cli.stack), **cluster}
-            self._decrypted = config
+            self._decrypted = decoded(config)
         return self._decrypted
 
     def forget(self) -> None:

@@ -140,7 +140,7 @@ def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_
     status = output_of(operator, *OPS, "status", code=1)
     assert f"ops database restore {backup}" in status
     assert not re.search("fix:? +ops", failure + status), "it is the operator's decision"
-    switch = paste(operator, "ops database restore .*", failure)
+    switch = paste(operator, f"ops database restore {backup} .*", failure)
     old_api.unlink()
     paste(operator, r"(?m)^  (pulumi .*)", switch)
     assert templates(operator)["api"]["spec"]["containers"][0]["image"] == image

@@ -42,16 +42,17 @@ def choose_rollback(
     if not wanted and any(one.action == "rollback" for one in history.failures.values()):
         what = "the release of your last rollback is unable to run, so specify a revision"
         raise OpsError(what, f"to see your options: {commands.ops('status')}")
-    # A failed repair or rebuild of the deployed release leaves nothing to undo.
-    can_undo = any(
-        one.release or one.action not in ("repair", "rebuild") for one in history.attempts
-    )
-    if wanted or not can_undo:
+    if wanted or not _has_work_to_undo(history):
         target = _find(history, wanted) if wanted else _previous(history)
         operation = Restore(action="rollback", revision=target.number)
     if code_only and not operation.settings_from:
         return operation.model_copy(update={"settings_from": history.live[-1].number})
     return operation
+
+
+def _has_work_to_undo(history: History) -> bool:
+    """A failed repair or rebuild of the deployed release leaves nothing for a rollback to undo."""
+    return any(one.release or one.action not in ("repair", "rebuild") for one in history.attempts)
 
 
 def earlier(history: History, revision: Revision) -> list[Revision]:

@@ -141,3 +141,13 @@ def test_a_staging_that_has_its_settings_needs_none_of_production(production: Pr
     (production.folder / "Pulumi.prod.yaml").unlink(missing_ok=True)
     assert production.stack.settings.file.exists()
     assert staging.copy_settings(production.stack) == {}
+
+
+def test_the_decrypted_settings_have_nothing_that_the_program_would_not_record(
+    production: Production,
+) -> None:
+    """Otherwise `ops status` would report that the stack file differs from production."""
+    settings = production.stack.settings
+    written = settings.written()
+    settings.set("pulumi:disable-default-providers", ["kubernetes"])
+    assert settings.decrypted() == written
