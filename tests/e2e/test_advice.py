@@ -108,7 +108,7 @@ def test_a_failed_hotfix_returns_to_the_target_of_a_killed_rollback(operator: Op
     failed = [one for one in operator.revisions() if one["status"] == "failed"][-2:]
     assert [(one["cause"], one["phase"]) for one in failed] == [
         ("interruption", "rollout"),
-        ("release", "rollout"),
+        ("release", "migration"),
     ]
 
 
