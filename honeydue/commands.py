@@ -49,8 +49,9 @@ def pulumi(arguments: str) -> str:
     return Shell.current().command("pulumi", arguments)
 
 
-def git(arguments: str) -> str:
-    return Shell(directory=Shell.current().directory).command("git", arguments)
+def git_pull() -> str:
+    """Return the command that updates this repository, even if the stack file has local edits."""
+    return Shell(directory=Shell.current().directory).command("git", "pull --autostash")
 
 
 def make(arguments: str) -> str:

@@ -139,7 +139,7 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
     fix = f"to review the changes: {commands.pulumi('preview')}"
     for revision, _ in [*missed_changes(history, file, Origin.of(stack.folder))][:1]:
         cause += f", and revert revision {revision.number} by {revision.user}"
-        fix = commands.git("pull")
+        fix = commands.git_pull()
     yield Finding(stack.settings.file.name, "differs from production", "", cause, fix, False)
 
 

@@ -16,7 +16,7 @@ def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Pat
     with Stack("prod", tmp_path / "a b").in_advice():
         assert commands.pulumi("config set x y") == f"pulumi -C '{tmp_path}/a b' config set x y"
         assert commands.make("kubeconfig") == f"make -C '{tmp_path}/a b' kubeconfig"
-        assert commands.git("pull") == f"git -C '{tmp_path}/a b' pull"
+        assert commands.git_pull() == f"git -C '{tmp_path}/a b' pull --autostash"
         assert commands.ops("status") == "ops status"
 
 

@@ -55,7 +55,7 @@ def _stale_file(plan: Plan) -> Iterator[Danger]:
         yield Danger(
             f"{', '.join(names)} will be reverted, although {revision.user} has applied a change "
             f"in revision {revision.number}",
-            Step("to get those changes, run this, then rerun the command", commands.git("pull")),
+            Step("to get those changes, run this, then rerun the command", commands.git_pull()),
         )
 
 

@@ -385,7 +385,7 @@ def test_reverting_another_clones_change_is_dangerous(
     assert bool(found) == is_stale
     for danger in found:
         assert danger.text.endswith("runner@ci has applied a change in revision 2")
-        assert str(danger.alternative).endswith("git pull")
+        assert str(danger.alternative).endswith("git pull --autostash")
     assert not dangers(production.plan(edited(FIRST, first), CI)), "it is that clone's own change"
     pulled = production.run(
         production.plan(edited(FIRST, first | theirs | {"redis.memory": "1Gi"}))
