@@ -32,6 +32,7 @@ class Problem:
     setting: str  # "honeydue:dns.zoneId"
     cause: str  # never includes the value, which may be a misplaced secret
     fix: str  # a command, or an edit of the settings file
+    is_secret: bool = False
 
     def __str__(self) -> str:
         return f"  {self.setting}\n    cause: {self.cause}\n    fix:   {self.fix}"
@@ -48,7 +49,7 @@ class SettingsError(Exception):
         noun = "setting" if len(self.problems) == 1 else "settings"
         text = f"{len(self.problems)} invalid or missing {noun} in stack {self.args[0]}."
         text += " Nothing was changed.\n\n" + "\n\n".join(map(str, self.problems))
-        if any("--secret" in problem.fix for problem in self.problems):
+        if any(problem.is_secret for problem in self.problems):
             text += "\n\nWithout a value, `pulumi config set --secret` prompts with hidden input."
         return f"{text}\nTo be prompted for all missing settings, run: {commands.ops('init')}"
 
@@ -99,7 +100,11 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         cause, fix = _explain_service_error(error, stack)
     else:
         cause, fix = _explain_section_error(error, names, known, stack)
-    return Problem(_key(place), cause, fix)
+    return Problem(_key(place), cause, fix, _holds_a_secret(names, known))
+
+
+def _holds_a_secret(names: tuple[str, ...], known: Fields) -> bool:
+    return names[:1] == ("secrets",) or (names in known and is_secret(known[names]))
 
 
 def _explain_section_error(

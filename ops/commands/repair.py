@@ -41,7 +41,8 @@ def repair(
     refuse_during_maintenance(stack)
     if not stack.is_reachable() and (lost := Losses.of(stack)).cluster_lost:
         what = f"`ops repair` cannot recover this cluster: {lost}"
-        raise OpsError(what, current_advice(stack).render())
+        _, advice = current_advice(stack)
+        raise OpsError(what, advice.render())
     break_locks(stack, force=break_lock)
     stack.forget()
     with acquire_lock_if_possible(stack, "repair"):

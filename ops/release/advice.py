@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import commands
-from honeydue.clients.diagnosis import Finding, Objects, diagnose
+from honeydue.clients.diagnosis import Finding, Kind, Objects, diagnose
 from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
 from honeydue.release.planning.advice import Advice, Step
@@ -48,17 +48,20 @@ def advising(stack: Stack) -> Iterator[None]:
     try:
         yield
     except OpsError as error:
-        fix = current_advice(stack).render(after=error.fix)
+        cause, advice = current_advice(stack)
+        # The advice for a pod that cannot start repeats the error's fix, and checks it first.
+        fix = advice.render(after="" if cause and cause.kind is Kind.POD else error.fix)
         raise OpsError(error.what, fix or commands.ops("status")) from None
     except KeyboardInterrupt:
         say("Interrupted.")
-        say(f"  fix: {current_advice(stack).render() or 'to continue, rerun the command'}")
+        _, advice = current_advice(stack)
+        say(f"  fix: {advice.render() or 'to continue, rerun the command'}")
         raise
 
 
 @waiting_for("the current state of production")
-def current_advice(stack: Stack) -> Advice:
-    """Return the next steps for production as it is now.
+def current_advice(stack: Stack) -> tuple[Finding | None, Advice]:
+    """Return the result of `next_steps` for production as it is now.
 
     Unlike `ops status`, this checks only the history, drift, servers and pods.
     """
@@ -66,8 +69,8 @@ def current_advice(stack: Stack) -> Advice:
     try:
         situation = Live.of(stack).situation(stack, [*_findings(stack)])
     except OpsError:  # The state is unreachable.
-        return Advice([Step("to find the next step", commands.ops("status"))])
-    return next_steps(situation)[1]
+        return None, Advice([Step("to find the next step", commands.ops("status"))])
+    return next_steps(situation)
 
 
 def _findings(stack: Stack) -> Iterator[Finding]:

@@ -566,7 +566,7 @@ OLD_FAULTS: Final[dict[str, tuple[str, dict[str, object]]]] = {
     ),
     "an interruption always suggests a rollback": (
         "9: ",
-        {"ops.release.advice.current_advice": lambda _: Advice([Step("", "ops rollback")])},
+        {"ops.release.advice.current_advice": lambda _: (None, Advice([Step("", "ops rollback")]))},
     ),
     "a caller hides the fix for Redis": (
         "9: ",

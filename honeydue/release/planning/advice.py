@@ -35,8 +35,6 @@ class Advice:
         """Format the advice as the text of a `fix:`. `after` is an error's own fix, if any."""
         lines = [after, "choose one of these:" if self.is_decision else ""]
         for step in self.steps:
-            if step.command and step.command == after:  # The error has reported the same finding.
-                continue
             lines.append(str(step) if any(lines) else step.command or step.purpose)
             lines += (f"  DANGER: {danger}" for danger in step.dangers)
         return NEXT_LINE.join(filter(None, lines))
