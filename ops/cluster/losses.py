@@ -84,8 +84,8 @@ def findings(stack: Stack, losses: Losses) -> Iterator[Finding]:
     elif losses.keys_missing and losses.servers:
         cause = f"{losses}. The current backend is {stack.backend.url()}"
         fix = (
-            "log in to the right backend: pulumi login; if the Pulumi state is lost: "
-            "docs/rebuild.md"
+            "log in to the right backend: pulumi login\n"
+            f"       if the state is lost, read docs/rebuild.md, then: {commands.ops('rebuild')}"
         )
         yield Finding("Pulumi's state", "empty", "", cause, fix, kind=Kind.STATE)
     elif missing := ", ".join([*losses.lost, *losses.off]):

@@ -22,7 +22,7 @@ from ops.release import apply
 from ops.release.advice import advising, current_advice, require_consent
 from ops.release.apply import Outcome
 from ops.release.preview import losses, show_preview
-from ops.release.restore import run_restore
+from ops.release.restore import finish_rollback, run_restore
 from ops.terminal import Clock, confirmed, say
 from ops.vendors.state import complete_state
 
@@ -71,4 +71,5 @@ def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: b
     live, clock = live.read_again(stack), Clock()
     with advising(stack):
         run_restore(stack, live, plan, clock)
+    finish_rollback(stack, live.history)
     return apply.conclude(stack, live.history, clock, Outcome.DONE)

@@ -9,15 +9,13 @@ import typer
 
 from honeydue import commands
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.clients.local_files import save_file
-from honeydue.config import changes, sides
 from honeydue.config.operation import with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import code_only_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import choose_rollback, with_admin_emails
+from honeydue.release.planning.restore import choose_rollback
 from honeydue.release.planning.summary import render, summarize
 from ops.cluster.consent import Live
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
@@ -25,7 +23,7 @@ from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.advice import require_consent
 from ops.release.apply import Outcome
-from ops.release.restore import run_restore
+from ops.release.restore import run_restore, write_rollback
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[
@@ -69,7 +67,7 @@ def rollback(
     with apply.locked(stack, f"rollback {operation.revision}", live) as live:
         clock = Clock()
         run_restore(stack, live, plan, clock)
-        _write_settings(stack, plan)
+        write_rollback(stack)
         return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
 
@@ -99,26 +97,3 @@ def _require_cloudflare_for_hosts(plan: Plan) -> None:
         later = "rerun the command when Cloudflare is reachable"
         fix = Advice([*code_only_steps(plan)]).render(after=later)
         raise OpsError(f"nothing was changed: {error.what}", fix) from None
-
-
-def _write_settings(stack: Stack, plan: Plan) -> None:
-    """Save the restored release's settings in the stack file, so that `pulumi up` keeps them."""
-    file = stack.settings.file
-    try:
-        written = stack.settings.decrypted()
-        wanted = sides.with_release(written, plan.release.settings)
-        change = changes.difference(written, with_admin_emails(wanted, plan.release.admin_emails))
-        if change:
-            copy = save_file(file.name, file.read_text())
-            say(
-                f"Writing this release to {file.name}. Commit that file. The old file is saved as "
-                f"{copy}"
-            )
-        stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
-    except OpsError as error:
-        fix = commands.ops(f"rollback {stack.releases().targets[-1].number}")
-        say(
-            f"{file.name} was not written: {error.what}\n"
-            f"  fix: correct that error, then update the file: {fix}",
-            "red",
-        )

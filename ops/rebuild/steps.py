@@ -41,6 +41,7 @@ from ops.rebuild.plan import Options, Rebuild, describe, write_placements
 from ops.rebuild.preflight import Result
 from ops.release.advice import advising, ways_to_proceed
 from ops.release.apply import progress_in
+from ops.release.restore import finish_rollback
 from ops.terminal import Clock, confirmed, say, url_table, waiting
 from ops.vendors import dns, firewall
 from ops.vendors.inventory import SERVER
@@ -323,6 +324,8 @@ def _apply(plan: Rebuild) -> None:
             plan.draft.engine.up(message="rebuild", on_event=show, quiet=True)
     except UpdateError as error:
         raise OpsError(error.what, _other_servers(plan, error) or error.fix) from None
+    if not plan.uses_the_file:
+        finish_rollback(plan.stack, plan.history)
     clock.say_once("checking the public URLs")
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")

@@ -39,7 +39,7 @@ def ways_to_proceed(stack: Stack, plan: Plan, found: Sequence[Danger], command: 
     """List the safer alternatives to a refused command, and then the command with consent."""
     safer = safer_steps(Live(plan.history).situation(stack), plan, found, command)
     anyway = Step("to proceed anyway", f"{command} --allow-danger")
-    return Advice([*safer, anyway], is_decision=True).render() if safer else str(anyway)
+    return Advice([*safer, anyway], is_decision=True).render()
 
 
 @contextmanager

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
+from honeydue import commands
+from honeydue.clients.local_files import save_file
+from honeydue.config import changes, sides
+from honeydue.errors import OpsError
+from honeydue.release.history import History
 from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.restore import with_admin_emails
 from ops.cluster.consent import Live
 from ops.pulumi.stack import Stack
 from ops.release.apply import run_up
-from ops.terminal import Clock
+from ops.terminal import Clock, say
 
 _HETZNER: Final = "**hcloud:index/**"
 
@@ -22,3 +28,37 @@ def run_restore(stack: Stack, live: Live, plan: Plan, clock: Clock) -> None:
     with stack.draft(empty=plan.is_rollback) as draft, live.running(plan.operation):
         title = f"{plan.operation.action} to {plan.target}"
         run_up(draft, title, clock, exclude=[_HETZNER] if plan.is_rollback else [])
+
+
+def finish_rollback(stack: Stack, before: History) -> None:
+    """Update the stack file if a repair or rebuild has completed the operator's rollback.
+
+    `before` is the history before that restore.
+    """
+    if before.intended != before.deployed:
+        write_rollback(stack)
+
+
+def write_rollback(stack: Stack) -> None:
+    """Save the deployed release's settings in the stack file, so that later deploys keep them."""
+    file, history = stack.settings.file, stack.releases()
+    release = history.release_of(history.targets[-1])
+    try:
+        written = stack.settings.decrypted()
+        wanted = with_admin_emails(
+            sides.with_release(written, release.settings), release.admin_emails
+        )
+        if change := changes.difference(written, wanted):
+            copy = save_file(file.name, file.read_text())
+            say(
+                f"Writing this release to {file.name}. Commit that file. The old file is saved as "
+                f"{copy}"
+            )
+        stack.settings.write({**change, changes.IMAGES: release.digests or None})
+    except OpsError as error:
+        fix = commands.ops(f"rollback {history.targets[-1].number}")
+        say(
+            f"{file.name} was not written: {error.what}\n"
+            f"  fix: correct that error, then update the file: {fix}",
+            "red",
+        )

@@ -37,6 +37,8 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             yield Fact(name, "unknown")
         elif is_configured(applied, path):
             yield from _heartbeat(snapshot, snapshot.cluster) if path == ALERTS else ()
+        elif is_configured(written, path) and not applied:  # The state may be lost.
+            yield Fact(name, "configured")
         elif is_configured(written, path):
             yield Fact(name, "configured, but not deployed")
             fix = commands.ops("deploy --settings-only")

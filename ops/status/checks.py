@@ -100,8 +100,8 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
     if deployed := history.deployed:
         age = ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
-        if (source := history.source_of(deployed)) != deployed:
-            yield Fact("", f"it restored revision {source.number}; see `ops releases`")
+        if deployed.rollback_to:
+            yield Fact("", f"it restored revision {deployed.rollback_to}; see `ops releases`")
     if snapshot.running_command:
         yield Fact("in progress", str(snapshot.running_command))
     elif not history.attempts:  # Otherwise `next_steps` reports the unfinished revision.
@@ -133,8 +133,12 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
     if not history.current:
         return
     file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
-    if not (paths := [*map(changes.short_name, changes.difference(history.config, file))]):
+    if not (change := changes.difference(history.config, file)):
         return
+    paths = [
+        f"{changes.short_name(path)}{f' to {new}' * changes.is_commit(path)}"
+        for path, new in change.items()
+    ]
     cause = f"the next deploy will change {', '.join(paths[:5])}{' …' * (len(paths) > 5)}"
     fix = f"to review the changes: {commands.pulumi('preview')}"
     for revision, _ in [*missed_changes(history, file, Origin.of(stack.folder))][:1]:

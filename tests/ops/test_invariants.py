@@ -102,7 +102,9 @@ class Checked(World):
         self.accidents = []
         assert "hunter" not in result.text + repr(self.history), "a secret is shown"
         check_history(before, self)
-        if not result.code and re.search("(ops deploy|ops rollback|pulumi up)[^&]*$", line):
+        ends_a_rollback = before.used and before.intended != before.deployed and not self.tried
+        is_a_release = re.search("(ops deploy|ops rollback|pulumi up)[^&]*$", line)
+        if not result.code and (is_a_release or ends_a_rollback):
             again = self.production.plan(self.files[clone])
             assert not any([again.deploys, again.migrations, again.restarts]), "7: nothing is left"
         return result

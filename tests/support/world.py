@@ -389,7 +389,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     """Replace everything that the commands would ask of the outside."""
     for name in (
         *("commands.repair.complete_state", "commands.repair.break_locks"),
-        *("commands.repair.refuse_during_maintenance", "commands.rollback.save_file"),
+        *("commands.repair.refuse_during_maintenance", "release.restore.save_file"),
         *("release.apply.break_cluster_lock", "release.apply.break_pulumi_lock"),
         *("rebuild.steps._divert_traffic_and_claim_stack", "rebuild.steps._prepare"),
         *("rebuild.steps._require_healthy", "release.commits.build.left_out"),

@@ -33,8 +33,9 @@ class Advice:
 
     def render(self, after: str = "") -> str:
         """Format the advice as the text of a `fix:`. `after` is an error's own fix, if any."""
-        lines = [after, "choose one of these:" if self.is_decision else ""]
+        lines = [after, "choose one of these:" if self.is_decision and self.steps[1:] else ""]
         for step in self.steps:
-            lines.append(str(step) if any(lines) else step.command or step.purpose)
+            is_obvious = step.command and not (any(lines) or self.is_decision)
+            lines.append(step.command if is_obvious else str(step))
             lines += (f"  DANGER: {danger}" for danger in step.dangers)
         return NEXT_LINE.join(filter(None, lines))

@@ -237,7 +237,9 @@ def _besides_a_restore(history: History) -> Iterator[Step]:
 def _first_deploy(history: History) -> Advice:
     up = commands.pulumi("up")
     if history.failures:
-        return Advice([Step(f"correct the cause, then: {up}")], is_decision=True)
+        deploy = commands.ops("deploy --no-rollback")
+        code = Step("to fix the code, commit the fix or check out a good commit, then", deploy)
+        return Advice([code, Step("to fix a setting, correct it, then", up)], is_decision=True)
     return Advice([Step("to resume the first deploy", f"{commands.ops('repair')} && {up}")])
 
 
@@ -288,8 +290,9 @@ def code_only_steps(plan: Plan) -> Iterator[Step]:
     older = [] if history.unfinished else restore.earlier(history, plan.target)
     target = next((one for one in (plan.target, *older) if one.images != live.images), None)
     if not target:
-        purpose = "to fix forward, correct the faulty setting in the stack file, then"
-        yield Step(purpose, commands.ops("deploy --settings-only"))
+        if not history.release_of(live).is_like(plan.release):
+            purpose = "to fix forward, correct the faulty setting in the stack file, then"
+            yield Step(purpose, commands.ops("deploy --settings-only"))
         return
     operation = Restore(action="rollback", revision=target.number, settings_from=live.number)
     with suppress(OpsError):  # Those images and settings are incompatible.

@@ -136,10 +136,11 @@ def test_a_fix_that_deploys_the_file_mentions_its_other_edits() -> None:
 
 
 @pytest.mark.parametrize(
-    ("end", "fix"), [("is killed", "ops repair && pulumi up"), ("fails", "pulumi up")]
+    ("end", "fix"),
+    [("is killed", "ops repair && pulumi up"), ("fails", "ops deploy --no-rollback")],
 )
 def test_an_unfinished_first_deploy_is_resumed(end: End, fix: str) -> None:
-    assert commands(advice(Production().run(Production().plan(FIRST), end))) == [fix]
+    assert commands(advice(Production().run(Production().plan(FIRST), end)))[0] == fix
 
 
 def test_the_switch_to_a_backup_before_a_deploy_offers_the_code_that_ran_on_it() -> None:
