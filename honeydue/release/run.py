@@ -392,8 +392,9 @@ class ReleaseRun:
             return OpsError(what, fix)
         plan = self._plan
         drifts = self._drifts if self._generations else plan.drifts
-        history = self._recorder.history
-        _, advice = next_steps(Situation(plan.settings.stack, history, drifts=drifts))
+        history, settings = self._recorder.history, plan.settings
+        situation = Situation(settings.stack, history, (), drifts, settings.config, plan.origin)
+        _, advice = next_steps(situation)
         return OpsError(what, advice.render(after=fix) or commands.ops("status"))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:

@@ -324,8 +324,7 @@ def _apply(plan: Rebuild) -> None:
             plan.draft.engine.up(message="rebuild", on_event=show, quiet=True)
     except UpdateError as error:
         raise OpsError(error.what, _other_servers(plan, error) or error.fix) from None
-    if not plan.uses_the_file:
-        finish_rollback(plan.stack, plan.history)
+    finish_rollback(plan.stack, plan.history)
     clock.say_once("checking the public URLs")
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")

@@ -145,6 +145,13 @@ def reverts_a_manual_change(world: Checked, run: Run) -> bool:
     return bool(world.production.drifts and (deploys or restores) and not is_adopted)
 
 
+def undoes(old: Any, current: Any, new: Any) -> bool:
+    if isinstance(old, list) and isinstance(current, list) and isinstance(new, list):
+        was, now, wanted = ({*map(str, one)} for one in (old, current, new))
+        return bool((now - was - wanted) | ((was - now) & wanted))
+    return bool(new == old != current)
+
+
 def expected_dangers(world: Checked, run: Run) -> dict[str, object]:
     new = values(run.plan.settings.config, SETTINGS)
     places = range(-1 if run.plan.code_only else -world.live, 0)
@@ -155,7 +162,7 @@ def expected_dangers(world: Checked, run: Run) -> dict[str, object]:
     reverted = [
         path
         for clone, path, old in world.unseen
-        if clone == run.clone and path in from_file and new[path] == old != now[path]
+        if clone == run.clone and path in from_file and undoes(old, now[path], new[path])
     ]
     is_rolled_back = new[COMMIT] in world.rolled_back
     is_older = not run.plan.target and new[COMMIT] < world.intended[COMMIT]

@@ -122,14 +122,8 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
         return
     for drift in plan.reverted_changes:
         keep = Step(f"to keep {drift.name} as it is, first run", drift.adoption)
-        if plan.target:  # A restore would ignore the setting.
-            deploy = commands.ops("deploy --settings-only")
-            keep = Step(
-                f"to keep {drift.name} as it is, and apply the stack file",
-                f"{drift.adoption} && {deploy}",
-            )
         text = f"a manual change to {drift.name} will be reverted: {drift}"
-        yield Danger(text, keep if drift.adoption else None)
+        yield Danger(text, keep if drift.adoption and not plan.target else None)
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:

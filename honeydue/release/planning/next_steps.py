@@ -148,7 +148,8 @@ def _rebuild(situation: Situation) -> Advice:
     if failed := history.failures.get(history.intended.release):
         fix = f"{failed} failed. To rebuild with a fix, put it in the stack file, then"
         retry = "if it failed only because servers were lost"
-        return Advice([Step(fix, f"{command} --from-file"), Step(retry, command)], is_decision=True)
+        steps = [Step(fix, f"{command} --from-file"), *_option(situation, intended, retry, command)]
+        return Advice(steps, is_decision=True)
     return _restore(situation, intended, "to replace the lost servers", command)
 
 
@@ -261,6 +262,12 @@ def _plan(situation: Situation, operation: Restore) -> Plan:
     return replace(plan, drifts=situation.drifts, origin=situation.origin)
 
 
+def _option(situation: Situation, operation: Restore, purpose: str, command: str) -> Iterator[Step]:
+    """Offer a restore as one option of a decision, unless its settings are invalid."""
+    with suppress(OpsError):
+        yield _with_consent(_plan(situation, operation), purpose, command)
+
+
 def _with_consent(plan: Plan, purpose: str, command: str) -> Step:
     """Return a step that lists the plan's dangers, and accepts them so that it is not refused."""
     found = tuple(danger.text for danger in dangers(plan))
@@ -275,11 +282,23 @@ def safer_steps(
 ) -> list[Step]:
     """Return the ways to avoid some of the dangers `found` in `plan`, which `command` would run."""
     steps = [danger.alternative for danger in found if danger.alternative]
+    situation = replace(situation, drifts=plan.drifts)
+    if plan.target:
+        steps += _keeping_replicas(situation, plan)
     if plan.target and plan.deploys:
         is_rebuild = plan.operation.action == "rebuild"
         others = _from_file(situation, plan, command) if is_rebuild else code_only_steps(plan)
         steps += (one for one in others if {danger.text for danger in found} - {*one.dangers})
     return [*dict.fromkeys(steps)]
+
+
+def _keeping_replicas(situation: Situation, plan: Plan) -> Iterator[Step]:
+    """Offer a deploy that keeps a manual replica count, because a restore ignores the file."""
+    for drift in (one for one in plan.reverted_changes if one.adoption):
+        command = f"{drift.adoption} && {commands.ops('deploy --settings-only')}"
+        step = Step(f"to keep {drift.name} at {drift.replicas} replicas", command)
+        change = {f"{SERVICES}.{drift.name}.replicas": drift.replicas}
+        yield from _deploying(situation, step, change).steps
 
 
 def code_only_steps(plan: Plan) -> Iterator[Step]:
@@ -304,7 +323,7 @@ def code_only_steps(plan: Plan) -> Iterator[Step]:
 
 def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]:
     """Offer to rebuild with the stack file's settings, but not with its failed commits."""
-    if other := _plan_of_the_file(replace(situation, drifts=plan.drifts), plan.release):
+    if other := _plan_of_the_file(situation, plan.release):
         commits = restore.commits_to_set(situation.file or {}, plan.release.settings)
         purpose = f"to apply the stack file's settings to the code of {plan.target}"
         line = " && ".join([*restore.config_commands(commits), f"{command} --from-file"])
@@ -341,9 +360,8 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
 
 
 def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[Step]:
-    with suppress(OpsError):
-        plan = _plan(situation, Restore(action="rollback", revision=target.number))
-        yield _with_consent(plan, purpose, commands.ops(f"rollback {target.number}"))
+    operation = Restore(action="rollback", revision=target.number)
+    return _option(situation, operation, purpose, commands.ops(f"rollback {target.number}"))
 
 
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
