@@ -74,11 +74,9 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
-    found = (
-        [*losses.findings(snapshot.stack, snapshot.losses or losses.Losses())]
-        if snapshot.state
-        else []
-    )
+    if not snapshot.state:
+        return
+    found = [*losses.findings(snapshot.stack, snapshot.losses or losses.Losses())]
     yield from found
     if not found and (error := snapshot.errors.get(Source.CLUSTER)):
         yield _unreachable_cluster(snapshot, error)
@@ -110,9 +108,8 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
 
 def _unfinished_update(snapshot: Snapshot) -> Iterator[Finding]:
     last = next((run for run in snapshot.updates if _changes_the_state(run)), None)
-    if pending_types(snapshot.state) or (
-        last and last.kind == "update" and last.result == "failed"
-    ):
+    has_failed = last and (last.kind, last.result) == ("update", "failed")
+    if has_failed or pending_types(snapshot.state):
         cause = "the update failed or was interrupted, so it may be only partly applied"
         yield Finding("a Pulumi update", "unfinished", "", cause, "", False, kind=Kind.UNFINISHED)
     elif last and last.kind == "refresh":
@@ -268,15 +265,8 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
             deployment.to_dict(), pods, datetime.now(UTC)
         ):
             fix = f"{health.KUBECTL} describe deployment {name}"
-            yield Finding(
-                name,
-                "unavailable",
-                "",
-                "none of its pods is ready",
-                fix,
-                kind=Kind.POD,
-                service=name,
-            )
+            cause = "none of its pods is ready"
+            yield Finding(name, "unavailable", "", cause, fix, kind=Kind.POD, service=name)
 
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
@@ -315,15 +305,8 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     for drift in drifts[:_MAX_DRIFTS]:
         yield replace(_drifted(drift), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:
-        yield Finding(
-            f"{len(more)} more objects",
-            "out of sync",
-            "",
-            "",
-            "",
-            unknown=may_be_changing,
-            kind=Kind.DRIFT,
-        )
+        title = f"{len(more)} more objects"
+        yield Finding(title, "out of sync", "", "", "", unknown=may_be_changing, kind=Kind.DRIFT)
 
 
 def _drifted(drift: Drift) -> Finding:
