@@ -93,5 +93,6 @@ def test_a_lost_server_raises_an_alert_allows_a_rollback_and_is_rebuilt_with_onl
     with unreachable(operator, *PARTIES[2:]) as shell:
         operator.must(*OPS, "rebuild", "--yes", **shell)
     assert operator.new_since(before) == {node}
-    assert operator.changes() == {}
+    # The provider uses the first healthy manager, so it returns to a rebuilt first node.
+    assert operator.changes() == ({"update": ["kubernetes"]} if node == NODES[0] else {})
     wait_for_ping(operator, "No problems")
