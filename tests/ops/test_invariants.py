@@ -67,6 +67,8 @@ class Checked(World):
     live: int = 1
     """How many of the last `used` releases are live."""
     passed: tuple[Values, ...] = ()
+    commits: tuple[str, ...] = ()
+    """The commit of each successful deploy. Restores do not count."""
     tried: tuple[Values, ...] = ()
     """The releases that were tried after the last successful one."""
     suspects: tuple[str, ...] = ()
@@ -134,8 +136,8 @@ def check_restore(world: Checked, run: Run, new: Values) -> None:
     has_chosen = run.words[1] == "rollback" and (run.words[2:3] or not world.tried)
     assert has_chosen or new == world.intended, "a restore applies the intended release"
     if run.words[1:] == ["rollback"] and not world.tried and new != world.deployed:
-        order = [one[COMMIT] for one in world.passed]
-        assert order.index(new[COMMIT]) <= order.index(world.deployed[COMMIT]), "it goes backwards"
+        last = max(n for n, one in enumerate(world.commits) if one == world.deployed[COMMIT])
+        assert new[COMMIT] in world.commits[: last + 1], "it goes backwards"
 
 
 def reverts_a_manual_change(world: Checked, run: Run) -> bool:
@@ -232,6 +234,7 @@ def record(world: Checked, run: Run, new: Values) -> None:
         world.used, world.passed, world.live = (*world.used, new), (*world.passed, new), 1
         world.tried = world.rollbacks = world.suspects = ()
         world.rolled_back -= {new[COMMIT]}
+        world.commits += () if run.plan.target else (new[COMMIT],)
     elif deploys:
         world.tried += (new,)
         world.suspects += () if run.end == "times out" else (new[COMMIT],)
