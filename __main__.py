@@ -32,7 +32,7 @@ with fast_imports():
     from honeydue.moving import standby
     from honeydue.release.begin import read_plan
     from honeydue.release.run import ReleaseRun
-    from honeydue.release.smoke_test import public_urls
+    from honeydue.release.verification.smoke_test import public_urls
 
 hide_abandoned_program()
 warn_of_a_newer_cli()

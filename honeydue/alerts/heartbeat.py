@@ -30,12 +30,12 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.namespace import POD_SECURITY
-from honeydue.release import smoke_test
+from honeydue.release.verification import smoke_test
 
 SOURCES: Final = (
     "honeydue/alerts/monitor.py",
     "honeydue/commands.py",
-    "honeydue/health.py",
+    "honeydue/health/__init__.py",
     "cronsim/__init__.py",
     "cronsim/cronsim.py",
 )

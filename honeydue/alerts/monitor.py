@@ -1,6 +1,6 @@
 """The main process of the heartbeat, the in-cluster monitoring pod.
 
-Once a minute (a "round"), it evaluates the rules in health.py and reports to Healthchecks.io.
+Once a minute (a "round"), it evaluates the rules in health/ and reports to Healthchecks.io.
 
     python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
 
@@ -87,7 +87,7 @@ class Api:
 
 
 class Monitor:
-    """Queries the cluster, Redis and the public URLs, and applies the rules in health.py.
+    """Queries the cluster, Redis and the public URLs, and applies the rules in health/.
 
     `get` takes a Kubernetes API path and returns the response body.
     """

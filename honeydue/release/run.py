@@ -33,14 +33,15 @@ from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError
-from honeydue.release import begin, drift, old_workloads, pruning, revert, smoke_test
+from honeydue.release import begin, drift, old_workloads, pruning, revert
 from honeydue.release.background import Background
 from honeydue.release.history import Phase
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.recorder import Recorder
 from honeydue.release.resources import Resources
-from honeydue.release.verification import Verification
+from honeydue.release.verification import smoke_test
+from honeydue.release.verification.observation import Verification
 
 _FULL_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"

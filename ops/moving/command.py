@@ -25,7 +25,7 @@ from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, serving_cluster, side_of
-from honeydue.release import smoke_test
+from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.moving import behaviour, progress, routes

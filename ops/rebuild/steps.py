@@ -27,10 +27,10 @@ from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
-from honeydue.release import smoke_test
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import render
+from honeydue.release.verification import smoke_test
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses

@@ -15,8 +15,8 @@ from honeydue.clients.log_lines import sanitize
 from honeydue.config import operation
 from honeydue.errors import OpsError
 from honeydue.health import Counts
-from honeydue.release import smoke_test
 from honeydue.release.history import History
+from honeydue.release.verification import smoke_test
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.failures import without_marks

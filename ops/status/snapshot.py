@@ -23,8 +23,9 @@ from honeydue.clients.lock import Operation, current
 from honeydue.clients.objects import in_app_namespace
 from honeydue.config.services import Services
 from honeydue.errors import OpsError
-from honeydue.release import drift, smoke_test
+from honeydue.release import drift
 from honeydue.release.history import History
+from honeydue.release.verification import smoke_test
 from ops.cluster import old_cluster
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished

@@ -52,7 +52,7 @@ def production(
     fake = Production(tmp_path)
     monkeypatch.setattr(stack, "_connect", lambda _: fake.cluster)
     monkeypatch.setattr(
-        "honeydue.release.smoke_test.check_urls",
+        "honeydue.release.verification.smoke_test.check_urls",
         lambda *_: urls.check([urls.UrlCheck("api", f"http://127.0.0.1:{port}")]),
     )
     with fake.serving(port):

@@ -35,11 +35,13 @@ class Steps:
             "application.rollout.wait": lambda _, name, *__: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
-            "release.smoke_test.run": lambda *_: self.note("smoke test"),
+            "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
             "release.revert.generations": lambda _: {},
-            "release.canary.is_possible": lambda *_: True,
-            "release.canary.run": lambda *_: self.note("canary"),
-            "release.verification.Verification.finish": lambda *_: self.note("observation") or "",
+            "release.verification.canary.is_possible": lambda *_: True,
+            "release.verification.canary.run": lambda *_: self.note("canary"),
+            "release.verification.observation.Verification.finish": lambda *_: (
+                self.note("observation") or ""
+            ),
             "release.old_workloads.stop_predecessors": lambda _, service, *__: self.note(
                 f"room for {service.name}"
             ),
@@ -51,11 +53,11 @@ class Steps:
         for name in (
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
-            "release.canary.abort",
-            "release.verification.Verification._template",
-            "release.evidence.save",
-            "release.verification.Verification.start",
-            "release.smoke_test.failing_urls",
+            "release.verification.canary.abort",
+            "release.verification.observation.Verification._template",
+            "release.verification.evidence.save",
+            "release.verification.observation.Verification.start",
+            "release.verification.smoke_test.failing_urls",
             "release.old_workloads.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])

@@ -407,7 +407,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "ops.commands.rollback.Cloudflare": lambda *_, **__: _Anything(),
         "ops.release.advice.diagnose": lambda _: _current[0].pod_findings(),
         "ops.release.apply.traffic.read": lambda *_: _Anything(requests=[]),
-        "honeydue.release.smoke_test.check_urls": lambda _: [],
+        "honeydue.release.verification.smoke_test.check_urls": lambda _: [],
     }
     for name, replacement in replacements.items():
         monkeypatch.setattr(name, replacement)

@@ -12,7 +12,7 @@ import pytest
 from honeydue.application.traefik_middlewares import options_of
 from honeydue.config import middlewares
 from honeydue.config.services import Middleware
-from honeydue.release import smoke_test
+from honeydue.release.verification import smoke_test
 from tests.support.sample import config, problems, settings, with_service
 
 HEADERS: Final = {"headers": {"frameDeny": True}}

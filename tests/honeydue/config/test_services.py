@@ -9,7 +9,7 @@ import pytest
 from honeydue.config.checks import warnings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
-from honeydue.release.smoke_test import public_urls
+from honeydue.release.verification.smoke_test import public_urls
 from tests.support.sample import (
     CONFIG,
     FOREIGN,

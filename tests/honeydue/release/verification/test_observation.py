@@ -19,7 +19,7 @@ from honeydue.clients.waiting import no_report
 from honeydue.errors import OpsError
 from honeydue.health import Request
 from honeydue.kubernetes.manifests import encoded, labels
-from honeydue.release.verification import Verification
+from honeydue.release.verification.observation import Verification
 from tests.support.fake_cluster import typed
 from tests.support.releases import FIRST, after, edited
 
@@ -82,7 +82,7 @@ Start = Callable[[World], Verification]
 def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Start:
     def started(world: Any) -> Verification:
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-        monkeypatch.setattr("honeydue.release.verification.time", world)
+        monkeypatch.setattr("honeydue.release.verification.observation.time", world)
         monkeypatch.setattr("honeydue.clients.traffic.read", world.access_log)
         monkeypatch.setattr("honeydue.application.rollout.wait", mock.Mock())
         verification = Verification(world, after({}).plan(edited(FIRST, {"release": "bbbbbbb"})))

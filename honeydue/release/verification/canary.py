@@ -20,7 +20,7 @@ from honeydue.clients.objects import filled, is_true, metadata, name_of, status_
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import UnreachableError
 from honeydue.health import Counts
-from honeydue.release import evidence
+from honeydue.release.verification import evidence
 
 POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5

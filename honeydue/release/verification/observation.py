@@ -1,6 +1,6 @@
 """Verifies a release by testing a canary pod, and by watching new pods for crashes and errors.
 
-The rules are in honeydue/health.py. This module collects their inputs, and times the observation.
+The rules are in honeydue/health/. This module collects their inputs, and times the observation.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from honeydue.clients.objects import filled, has_ended, is_terminating, is_true,
 from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import Counts
-from honeydue.release import canary, evidence
 from honeydue.release.planning.plan import Plan
+from honeydue.release.verification import canary, evidence
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1

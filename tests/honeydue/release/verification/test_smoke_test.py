@@ -14,7 +14,7 @@ from honeydue import health
 from honeydue.clients import urls
 from honeydue.clients.urls import UrlCheck
 from honeydue.errors import OpsError
-from honeydue.release import smoke_test
+from honeydue.release.verification import smoke_test
 from rehearsal.clouds.http import Listener
 from tests.support.releases import FIRST, PASSWORD, USERS, edited, settings_of
 

@@ -1,0 +1,1 @@
+"""Decides whether a release works: the canary, the smoke test and the observation of new pods."""
