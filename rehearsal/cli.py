@@ -20,7 +20,7 @@ from rehearsal import images, own_stack, serve, tour
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.environment import STACK, environment
 from rehearsal.home import Home, RehearsalError
-from rehearsal.kubelet.failures import KINDS
+from rehearsal.kubelet.failures import KINDS, STATUSES
 from rehearsal.lose import lose
 from rehearsal.terminal import waiting
 from rehearsal.tools import system
@@ -223,7 +223,7 @@ def behave(
     images.commit(home, f"{service}: {kind}")
     print(f"Created commit {images.release(home)}, which changes {service} so that {KINDS[kind]}.")
     print("To deploy it: ops deploy")
-    if kind == "answers-500":
+    if kind in STATUSES:
         print(
             "The deploy will detect this fault only if the service is receiving requests. "
             "See docs/architecture.md#the-rehearsal"

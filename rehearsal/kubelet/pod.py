@@ -27,7 +27,7 @@ from rehearsal.cluster.processes import is_responding
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
-from rehearsal.kubelet.failures import ImageFault, failure_of
+from rehearsal.kubelet.failures import STATUSES, ImageFault, failure_of
 from rehearsal.kubelet.invocation import localize, resolve_container
 from rehearsal.tools.system import dying_with_parent
 
@@ -168,7 +168,7 @@ class Pod:
         kubelets, image = self._node.kubelets, self._main.spec["image"]
         failure = failure_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
-        fake_status = 500 if failure.kind == "answers-500" else 200
+        fake_status = STATUSES.get(failure.kind, 200)
         kubelets.pods[self.address] = PodEndpoint(name, digest, fake_status)
         self.folder.mkdir(parents=True, exist_ok=True)
         if failure.kind == "pull-fails":

@@ -15,6 +15,7 @@ from socketserver import ThreadingTCPServer
 from typing import Final
 
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint
+from rehearsal.kubelet.failures import HANGS
 from rehearsal.kubelet.network import splice
 
 CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
@@ -74,9 +75,13 @@ class _Connection(BaseHTTPRequestHandler):
     def respond(self) -> None:
         """Respond to an HTTP request for a simulated pod with the pod's name and image as JSON."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        status = 200 if self.path in ("/", "/api/health/") else self.pod.fake_status
+        if status == HANGS:
+            self.rfile.read()  # until Traefik gives up
+            return
         description = {"simulated": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"
-        self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.fake_status)
+        self.send_response(status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
