@@ -36,6 +36,7 @@ SOURCES: Final = (
     "honeydue/alerts/monitor.py",
     "honeydue/commands.py",
     "honeydue/health/__init__.py",
+    "honeydue/health/requests.py",
     "cronsim/__init__.py",
     "cronsim/cronsim.py",
 )

@@ -33,7 +33,7 @@ from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
 from honeydue import commands, health
-from honeydue.health import Json, Problem
+from honeydue.health import Json, Problem, requests
 
 INTERVAL_SECONDS: Final = 60
 CONFIRMATIONS: Final = 3
@@ -169,24 +169,24 @@ class Monitor:
 
     def _requests(self, now: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
-        logged: list[health.Request] = []
+        logged: list[requests.Request] = []
         for name in [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]:
             try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
-                logged += health.read_access_log(log)
+                logged += requests.read_access_log(log)
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
                 yield Problem(name, "check failed", _reason(error), commands.ops("status"))
         yield from self._error_rates(logged, now)
 
-    def _error_rates(self, logged: Sequence[health.Request], now: datetime) -> Iterator[Problem]:
+    def _error_rates(self, logged: Sequence[requests.Request], now: datetime) -> Iterator[Problem]:
         pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
         for name in self._config.deployments:
-            own = health.served_by([pod for pod in pods if health.service_of(pod) == name], logged)
-            counts = health.Counts.of(own)
-            if health.users_get_errors(counts) and health.errors_continue(own, now):
-                yield _service_problem(
-                    name, "users get errors", f"{counts} in the last five minutes"
-                )
+            own_pods = [pod for pod in pods if health.service_of(pod) == name]
+            own = requests.served_by(own_pods, logged)
+            own = requests.with_long_polls(own, requests.long_polls(own))
+            if requests.users_get_errors(own) and requests.errors_continue(own, now):
+                cause = f"in the last five minutes, {requests.describe(own)}"
+                yield _service_problem(name, "users get errors", cause)
 
     def _jobs(self, now: datetime) -> Iterable[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()

@@ -12,10 +12,11 @@ from typing import Any, Final, cast
 
 import pulumi
 from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pydantic.alias_generators import to_snake
 
 from honeydue.application.redis_manifests import REDIS
-from honeydue.clients.kubernetes import NAME, PULL_SECRET
+from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, PULL_SECRET
 from honeydue.config.database import CA_PATH
 from honeydue.config.service_parsing import in_order
 from honeydue.config.services import Service
@@ -52,6 +53,15 @@ class PodConfiguration:
     """All keys in the pod's Secret."""
     secret_variables: Sequence[str] = ()
     """The Secret keys that are exposed as environment variables."""
+
+
+def pod_template(
+    service: Service, image: pulumi.Input[str], configuration: PodConfiguration
+) -> core.PodTemplateSpecArgsDict:
+    meta: ObjectMetaArgsDict = {"labels": manifests.labels(service.name)}
+    if service.calls:  # Avoids kubectl's "Defaulted container" notice in `logs` and `exec`.
+        meta["annotations"] = {DEFAULT_CONTAINER: service.service_name}
+    return {"metadata": meta, "spec": pod_spec(service, image, configuration)}
 
 
 def pod_spec(

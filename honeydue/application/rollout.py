@@ -52,7 +52,7 @@ FAILURE_SECONDS: Final = 25
 """How long a permanent pod error must last to fail a rollout. This allows one kubelet retry."""
 UNRESPONSIVE_SECONDS: Final = 120
 """How long to wait for an unresponsive API server or Deployment controller."""
-_TEMPLATE_HASH: Final = "pod-template-hash"
+TEMPLATE_HASH: Final = "pod-template-hash"
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
 Done = pulumi.Input[pulumi.Resource]
@@ -168,8 +168,8 @@ def replica_sets(cluster: Cluster, name: str) -> list[ReplicaSet]:
 
 def pods_of(replica_set: ReplicaSet, pods: Iterable[Pod]) -> list[Pod]:
     """Return the pods that belong to this ReplicaSet and are not terminating."""
-    own = label(replica_set, _TEMPLATE_HASH)
-    return [pod for pod in pods if label(pod, _TEMPLATE_HASH) == own and not is_terminating(pod)]
+    own = label(replica_set, TEMPLATE_HASH)
+    return [pod for pod in pods if label(pod, TEMPLATE_HASH) == own and not is_terminating(pod)]
 
 
 def new_and_old_pods(cluster: Cluster, name: str) -> tuple[list[Pod], list[Pod]]:
@@ -181,6 +181,13 @@ def new_and_old_pods(cluster: Cluster, name: str) -> tuple[list[Pod], list[Pod]]
     for one in replica_sets(cluster, name):
         (new if _is_current(one, deployment) else old).extend(pods_of(one, pods))
     return new, old
+
+
+def template_hash(cluster: Cluster, name: str) -> str:
+    """Return the label value of the pods with a Deployment's current template, or ""."""
+    deployment = cluster.get(Deployment, name)
+    current = (one for one in replica_sets(cluster, name) if _is_current(one, deployment))
+    return next((label(one, TEMPLATE_HASH) for one in current), "")
 
 
 def _is_current(replica_set: ReplicaSet, deployment: Deployment) -> bool:

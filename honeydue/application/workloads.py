@@ -14,10 +14,10 @@ from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
-from honeydue.application.pods import pod_spec
+from honeydue.application.pods import pod_template
 from honeydue.application.rollout import SKIP_AWAIT, SPEC_HASH, After, Steps, workload_annotations
 from honeydue.clients import state
-from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, TAG_ANNOTATION, name_in
+from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION, name_in
 from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
@@ -113,11 +113,7 @@ class Workloads(pulumi.ComponentResource):
         return service.image or self._args.images.images[service.image_service]
 
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
-        spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
-        meta: ObjectMetaArgsDict = {"labels": labels(service.name)}
-        if service.calls:  # Avoids kubectl's "Defaulted container" notice in `logs` and `exec`.
-            meta["annotations"] = {DEFAULT_CONTAINER: service.service_name}
-        return {"metadata": meta, "spec": spec}
+        return pod_template(service, self._image(service), self._args.configuration.of(service))
 
     def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
         # `kubectl rollout history` lists the change cause beside each revision.

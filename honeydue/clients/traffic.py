@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import health
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, TRAEFIK_PODS, path
 from honeydue.clients.objects import is_true, name_of
 from honeydue.config.services import Services, service_for
-from honeydue.health import Request
+from honeydue.health import requests
+from honeydue.health.requests import Request
 
 MAX_REQUESTS: Final = 10_000
 """The maximum number of recent requests to read from each node."""
@@ -22,11 +22,12 @@ MAX_REQUESTS: Final = 10_000
 class AccessLog(NamedTuple):
     """The HTTP requests from the access logs of all Traefik pods.
 
-    `is_complete` is False if a pod's log was unreadable, or if no Traefik pod is ready.
+    `is_readable` is True if at least one ready pod's log was read, and `is_complete` if all were.
     """
 
     requests: list[Request]
     is_complete: bool
+    is_readable: bool = True
 
 
 def read(cluster: Cluster, seconds: float) -> AccessLog:
@@ -40,13 +41,14 @@ def read(cluster: Cluster, seconds: float) -> AccessLog:
         for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
         if is_true(pod, "Ready")
     ]
-    requests = [one for log in responses if log.ok for one in health.read_access_log(log.text)]
-    return AccessLog(requests, bool(responses) and all(log.ok for log in responses))
+    logs = [response.text for response in responses if response.ok]
+    logged = [one for log in logs for one in requests.read_access_log(log)]
+    return AccessLog(logged, 0 < len(logs) == len(responses), bool(logs))
 
 
 def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
     """Return the requests that these pods have served."""
-    return health.served_by([pod.to_dict() for pod in pods], logged)
+    return requests.served_by([pod.to_dict() for pod in pods], logged)
 
 
 def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[Request]]:
@@ -61,10 +63,15 @@ def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[
             services, request.host, request.path
         ):
             grouped[name].append(request)
-    return grouped
+    return {
+        name: requests.with_long_polls(own, requests.long_polls(own))
+        for name, own in grouped.items()
+    }
 
 
 def percentile(logged: Sequence[Request], fraction: float) -> str:
     """Format a response time percentile, such as `87 ms`. `fraction` is 0.95 for p95."""
-    seconds = sorted(request.seconds for request in logged)
-    return f"{seconds[math.ceil(len(seconds) * fraction) - 1] * 1000:,.0f} ms" if logged else "-"
+    seconds = sorted(request.seconds for request in logged if not request.is_stream)
+    if not seconds:
+        return "-"
+    return f"{seconds[math.ceil(len(seconds) * fraction) - 1] * 1000:,.0f} ms"

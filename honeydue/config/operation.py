@@ -36,6 +36,8 @@ class Deploy(BaseModel):
     no_backup: bool = False
     no_migration: bool = False
     no_verify: bool = False
+    command: str = ""
+    """The `ops` command line that has started this deploy, for messages that suggest a rerun."""
 
 
 class Restore(BaseModel):

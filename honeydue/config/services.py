@@ -231,7 +231,7 @@ class ServiceConfig(Section):
     singleton: Boolean = False
     """Stops the old pod before the new one starts during a rollout. It allows only one replica."""
     primary: Boolean = False
-    """Marks the one service that rolls out first, gets a canary, and has a higher pod priority."""
+    """Marks the one service that rolls out first, and has a higher pod priority."""
     port: Integer | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     """HTTP port that the container listens on. It is also passed as the variable `PORT`."""
     expose: Ports = ()
@@ -243,7 +243,7 @@ class ServiceConfig(Section):
     command fails three times, 30 seconds apart, the container is restarted."""
     smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
     """Additional paths that a deploy and `ops status` request on the service's hosts. Each request
-    must succeed."""
+    must succeed, and a canary must serve each path before it is promoted."""
     hosts: tuple[HostAndPath, ...] = ()
     """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
     itself. A path prefix may follow, as in `"@/ingest"`."""

@@ -1,217 +1,24 @@
 """The rules that decide whether production is healthy, as pure functions.
 
 Deploys, `ops status` and the heartbeat (the in-cluster monitoring pod) all use them. The heartbeat
-mounts this module, commands.py and cronsim into a plain Python image, so no other package can be
+mounts this package, commands.py and cronsim into a plain Python image, so no other package can be
 imported. Kubernetes objects are therefore passed as JSON. docs/decisions.md explains the
 thresholds.
 """
 
 from __future__ import annotations
 
-import json
 import math
 import re
-from collections import Counter
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
 from datetime import date, datetime, timedelta
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from honeydue import commands
 
 KUBECTL: Final = "kubectl -n honeydue"
-SIGNIFICANCE: Final = 0.0005
-"""The p-value below which a difference in error rates is significant.
-
-It is this low because a canary's error rate is retested every second. In simulated deploys, 0.001
-rejected about 1 % of good releases.
-"""
-ENOUGH_REQUESTS: Final = 20
-"""The minimum number of requests for which an absence of errors is meaningful."""
-QUIET_SECONDS: Final = 10
-"""How long to observe a canary before concluding that there is too little traffic to judge it."""
-OVERTIME_SECONDS: Final = 30
-"""How long past `honeydue:verifySeconds` a canary may run while its result is unclear."""
 
 Json = Mapping[str, Any]
-
-
-# Requests
-
-
-@dataclass(frozen=True)
-class Request:
-    """One HTTP request from Traefik's access log.
-
-    `failed` is True if the response had a 5xx status that the client did not cause.
-    """
-
-    at: datetime
-    address: str  # of the pod that responded; empty if there was none
-    seconds: float
-    failed: bool
-    host: str = ""
-    path: str = "/"  # without the query string
-    backend: str = ""  # Traefik's name of the Service; empty if the request reached none
-
-
-def read_access_log(log: str) -> Iterator[Request]:
-    """Parse Traefik's JSON access log, skipping all other lines."""
-    for line in log.splitlines():
-        with suppress(ValueError, LookupError, TypeError):
-            entry = json.loads(line)
-            yield Request(
-                at=datetime.fromisoformat(entry["StartUTC"]),
-                address=entry.get("ServiceAddr", "").rpartition(":")[0],
-                seconds=entry["Duration"] / 1e9,
-                failed=entry["DownstreamStatus"] >= 500 and not _is_caused_by_the_client(entry),
-                host=entry.get("RequestHost", ""),
-                path=entry.get("RequestPath", "/").partition("?")[0],
-                backend=entry.get("ServiceName", ""),
-            )
-
-
-def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
-    """Return True if the client, not the application, caused this 5xx response.
-
-    Traefik itself responds with 502 to an aborted upload, and with 500 to an aborted chunked upload
-    or a malformed request. Anyone can send these, so they must not count against a release.
-    """
-    received = entry.get("RequestContentSize", 0)
-    announced = entry.get("request_Content-Length")
-    is_upload = bool(received) or entry.get("RequestMethod") in ("POST", "PUT", "PATCH")
-    if entry["DownstreamStatus"] == 500:
-        # Traefik's own response has no Content-Type. Older settings do not log that header.
-        content_type = entry.get("origin_Content-Type")
-        is_untyped = is_upload if content_type is None else not content_type
-        return is_untyped and entry.get("OriginContentSize") == len("Internal Server Error")
-    is_incomplete = announced != str(received) if announced else is_upload
-    return entry["DownstreamStatus"] in (502, 504) and is_incomplete
-
-
-def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request]:
-    """Return the requests that these pods served, excluding earlier pods with the same IP."""
-    created = {
-        pod["status"].get("podIP"): datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
-        for pod in pods
-    }
-    return [one for one in requests if one.address in created and one.at >= created[one.address]]
-
-
-def failing_paths(requests: Iterable[Request]) -> list[tuple[str, int]]:
-    """Return each path that had errors with its error count, most errors first."""
-    return Counter(request.path for request in requests if request.failed).most_common()
-
-
-# Errors
-
-
-class Counts(NamedTuple):
-    errors: int = 0
-    requests: int = 0
-
-    @staticmethod
-    def of(requests: Collection[Request]) -> Counts:
-        return Counts(sum(request.failed for request in requests), len(requests))
-
-    @property
-    def rate(self) -> float:
-        return self.errors / self.requests if self.requests else 0
-
-    def __str__(self) -> str:
-        errors = "1 error" if self.errors == 1 else f"{self.errors:,} errors"
-        requests = "1 request" if self.requests == 1 else f"{self.requests:,} requests"
-        return f"{errors} in {requests}"
-
-
-def users_get_errors(counts: Counts) -> bool:
-    """Return True if at least 5 requests, and at least 5 % of them, have failed."""
-    return counts.errors >= max(5, counts.requests / 20)
-
-
-def errors_continue(requests: Iterable[Request], now: datetime) -> bool:
-    """Return True if at least 5 % of the requests of the last 110 seconds have failed."""
-    return Counts.of([one for one in requests if (now - one.at).total_seconds() < 110]).rate >= 0.05
-
-
-def p_value(new: Counts, old: Counts) -> float:
-    """Return the p-value for `new` having a higher error rate than `old`.
-
-    This is the probability of at least this many errors in `new` if the true rates are equal
-    (Fisher's exact test, one-sided).
-    """
-    errors = new.errors + old.errors
-    all_ways = _log_choose(new.requests + old.requests, errors)
-    return sum(
-        math.exp(
-            _log_choose(new.requests, own) + _log_choose(old.requests, errors - own) - all_ways
-        )
-        for own in range(new.errors, min(errors, new.requests) + 1)
-    )
-
-
-def _log_choose(total: int, chosen: int) -> float:
-    return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)
-
-
-def is_worse(new: Counts, old: Counts) -> bool:
-    """Return True if `new` has significantly more errors than `old`."""
-    return new.errors >= 3 and new.rate > old.rate and p_value(new, old) < SIGNIFICANCE
-
-
-def judge_canary(
-    new: Counts, old: Counts, seconds: float, period: float
-) -> Literal["reject", "promote", "wait"]:
-    """Decide whether to reject or promote a canary pod, or to keep observing it.
-
-    `new` and `old` are the error counts of the canary and of the old pods. `seconds` is how long
-    the canary has served, and `period` is the planned duration (`honeydue:verifySeconds`).
-    """
-    if is_worse(new, old):
-        return "reject"
-    if is_worse(old, new) or seconds >= period + OVERTIME_SECONDS:
-        return "promote"
-    if new.errors and p_value(new, old) < 0.3:  # Suspicious, but not yet significant.
-        return "wait"
-    per_second = (new.requests + old.requests) / max(seconds, 1)
-    if seconds >= period:
-        return "wait" if new.requests < 5 and per_second >= 1 else "promote"
-    is_quiet = seconds >= QUIET_SECONDS and per_second * period < ENOUGH_REQUESTS
-    return "promote" if is_quiet else "wait"
-
-
-def baseline(requests: Collection[Request], now: datetime) -> Counts:
-    """Return the pre-deploy error and request counts that a new release is compared against.
-
-    If the last minute is significantly worse than `requests` overall, an outage has just begun,
-    and only that minute is counted.
-    """
-    last_minute = Counts.of([one for one in requests if now - one.at < timedelta(minutes=1)])
-    whole = Counts.of(requests)
-    return last_minute if is_worse(last_minute, whole) else whole
-
-
-def errors_have_risen(requests: Collection[Request], before: Counts) -> bool:
-    """Return True if the error rate is significantly above `before` and has not recovered."""
-    counts = Counts.of(requests)
-    if not before.errors:  # A service that was quiet, or did not exist, is presumed to work.
-        before = Counts(0, max(before.requests, ENOUGH_REQUESTS))
-    if not (users_get_errors(counts) and is_worse(counts, before)):
-        return False
-    in_order = sorted(requests, key=lambda request: request.at)
-    split = len(in_order) * 2 // 3
-    earlier, recent = Counts.of(in_order[:split]), Counts.of(in_order[split:])
-    # For example, the database was down for a moment.
-    has_recovered = not is_worse(recent, before) and recent.rate <= earlier.rate / 3
-    return not has_recovered
-
-
-def describe_traffic(counts: Counts) -> str:
-    """Format error and request counts for display, such as `0 errors in 214 requests`."""
-    if counts.requests >= ENOUGH_REQUESTS:
-        return str(counts)
-    return "too little traffic to judge" + (f" ({counts})" if counts.errors else "")
 
 
 # Pods

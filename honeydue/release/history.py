@@ -20,7 +20,7 @@ from honeydue.config.changes import Change
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
 from honeydue.errors import Cause
-from honeydue.health import Counts
+from honeydue.health.requests import Counts
 from honeydue.release.release import Release, Stored
 
 KEPT: Final = 30
@@ -58,6 +58,10 @@ class Revision(Stored):
     commits: dict[str, str] = Field(default_factory=dict)
     images: dict[str, str] = Field(default_factory=dict)
     database: str = ""
+    templates: dict[str, str] = Field(default_factory=dict)
+    """A hash of each Deployment's pod template, as the program rendered it in this run."""
+    rerendered: tuple[str, ...] = ()
+    """The Deployments whose pods changed for a reason outside the release: `Plan.rerendered`."""
     rollback_to: int | None = None
     """The revision whose release a rollback, repair or rebuild restores."""
     code_only: bool = False
@@ -75,6 +79,8 @@ class Revision(Stored):
     cause: Cause | None = None
     failed_service: str = ""
     failing_urls: tuple[str, ...] = ()
+    failing_services: tuple[str, ...] = ()
+    """The services that fail most of their requests, although not because of this release."""
     notes: tuple[str, ...] = ()
 
     @property

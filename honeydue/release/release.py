@@ -8,6 +8,8 @@ from typing import Any, Final
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
+from honeydue.application.pods import PodConfiguration, pod_template, text_files
+from honeydue.application.redis_manifests import redis_deployment, redis_files
 from honeydue.config import changes, middlewares, services, sides
 from honeydue.config.database import Connection
 from honeydue.config.hashing import content_hash
@@ -137,6 +139,39 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})
+
+
+def pod_templates(settings: Settings) -> dict[str, str]:
+    """Return a hash of the pod template that this program renders for each running Deployment.
+
+    It omits what a `Release` identifies: the service's own image, its variables and its secrets.
+    """
+    templates: dict[str, object] = {
+        name: pod_template(service, "", _placeholders(settings, service))
+        for name, service in settings.services.items()
+        if service.replicas and not service.schedule
+    }
+    if services.has_redis(settings.services):
+        files = content_hash(redis_files(settings.redis, monitored=bool(settings.alerts)))
+        templates[REDIS] = redis_deployment(settings.redis, config=files, secret="")["template"]
+    return {
+        name: content_hash({"pod": json.dumps(template, sort_keys=True)})
+        for name, template in templates.items()
+    }
+
+
+def _placeholders(settings: Settings, service: Service) -> PodConfiguration:
+    def name(contents: object) -> str | None:
+        return "placeholder" if contents else None
+
+    return PodConfiguration(
+        variables=name(settings.variables_of(service)),
+        secrets=name(settings.secrets_of(service)),
+        texts=name(text_files(service)),
+        database_ca=name(settings.database_ca_of(service)),
+        secret_names=settings.secrets_of(service),
+        secret_variables=settings.secret_variables_of(service),
+    )
 
 
 def _routes(settings: Settings) -> dict[str, Exposure]:

@@ -129,7 +129,8 @@ class ReleaseRun:
             if not (known := await value_of(pulumi.Output.all(api, nodes, stash.urn))):
                 raise OpsError(_INCOMPLETE, _FULL_RUN)
             self._cluster = known[0]
-            self._verification = Verification(self._cluster, self._plan)
+            hosts, failing = self._hosts - self._new_hosts, self._failing_before
+            self._verification = Verification(self._cluster, self._plan, hosts, failing)
             self._has_cluster = True
             if self._plan.reverts_drift and not self._recorder.is_targeted:
                 await self._steps.run(self._prepare_cluster)
@@ -187,7 +188,7 @@ class ReleaseRun:
                 backup=backup,
                 phase="migration" if migrations else "rollout",
                 migrations=migrations,
-                baseline=self._verification.baseline,
+                baseline=await asyncio.to_thread(self._verification.measure_baseline),
             )
 
         return self._steps.add("backup", step(), last)
@@ -348,11 +349,15 @@ class ReleaseRun:
             self._recorder.note_live([self._plan.history.next_number])
             results = await self._smoke_test(declared)
             verified = await self._steps.run(self._verification.finish)
+            results["failing_services"] = tuple(self._verification.failing_services)
             rollouts = self._plan.history.rollouts | self._rollouts
             await self._recorder.succeed(
                 self._built.release, rollouts, verification=verified, **results
             )
             await self._steps.run(partial(self._prune, declared))
+            if (failing := results["failing_services"]) and not operation.is_from_ops():
+                deployed = self._recorder.history.deployed
+                raise OpsError(f"{deployed} is deployed, but most requests to {failing[0]} fail")
 
         self._steps.add("verification", step(), None)
 
@@ -384,10 +389,10 @@ class ReleaseRun:
                 reason, error.cause, phase=phase, failed_service=error.service
             )
         what = error.what
-        if self._has_cluster and (
-            file := await asyncio.to_thread(self._verification.save_evidence, what)
-        ):
-            what += f"\n  logs and events: {file}"
+        if self._has_cluster:
+            if file := await asyncio.to_thread(self._verification.save_evidence, what):
+                what += f"\n  logs and events: {file}"
+            await asyncio.to_thread(self._verification.wait_for_canaries)
         fix = "" if isinstance(error, UnreachableError) else error.fix  # The next step is a retry.
         if operation.is_from_ops():  # It may roll back first.
             return OpsError(what, fix)

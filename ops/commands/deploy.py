@@ -84,7 +84,8 @@ def deploy(
         "--no-verify": no_verify,
     }
     command = commands.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
-    operation = with_skips(Deploy(no_backup=no_backup, no_verify=no_verify))
+    rerun = command + " --allow-danger" * allow_danger
+    operation = with_skips(Deploy(no_backup=no_backup, no_verify=no_verify, command=rerun))
 
     say(f"{title}, on the stack {stack.name}", "bold")
     with stack.draft() as draft:

@@ -57,6 +57,7 @@ def _details(revision: Revision) -> Iterator[str]:
         yield f"to {'the images of ' if revision.code_only else ''}revision {revision.rollback_to}"
     for label, names in (
         ("changed", ["commit" if name == "release" else name for name in revision.changed]),
+        ("changed outside the release", revision.rerendered),
         ("migrations", revision.migrations),
         ("manual changes to revert", revision.reverted),
     ):

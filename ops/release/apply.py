@@ -14,7 +14,7 @@ from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import operation
 from honeydue.errors import OpsError
-from honeydue.health import Counts
+from honeydue.health import requests
 from honeydue.release.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster.consent import Live
@@ -34,7 +34,7 @@ class Outcome(IntEnum):
     UNCHANGED = 1
     ROLLED_BACK = 3
     FAILED = 4  # Production may be broken.
-    STILL_FAILING = 5  # Deployed, but a URL that was already failing still fails.
+    STILL_FAILING = 5  # Deployed, but a URL or a service that was already failing still fails.
 
 
 def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
@@ -106,7 +106,7 @@ def _warning_in(event: EngineEvent) -> str:
 def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
     """After a deploy or rollback, print which release runs and whether users got errors.
 
-    Return `outcome`, or a failure outcome if a public URL is failing.
+    Return `outcome`, or a failure outcome if a service or a public URL is failing.
     """
     history = stack.releases()
     line = f"Production runs {history.deployed}"
@@ -117,24 +117,29 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         line = f"The deploy failed. {line}{', the same release as before' * is_unchanged}."
     if history.next_number != before.next_number and history.revisions[-1].verification:
         line += f" {history.revisions[-1].verification}."
-    with suppress(OpsError):
-        seconds = (datetime.now(UTC) - clock.began).total_seconds()
-        counts = Counts.of(traffic.read(stack.connect(), seconds).requests)
-        if counts.errors:
-            line += f" Since the first change, users got {counts}."
-    if failing := _failing_urls(stack, before, history):
+    line += "".join(_failed_requests(stack, history, clock))
+    if failing := _still_failing(stack, before, history):
         line += f" {failing[0]} is failing. Next: {commands.ops('status')}"
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
     say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
     return outcome
 
 
-def _failing_urls(stack: Stack, before: History, after: History) -> Sequence[str]:
-    """Return the public URLs that fail after a deploy or rollback.
+def _failed_requests(stack: Stack, history: History, clock: Clock) -> Iterator[str]:
+    with suppress(OpsError):
+        seconds = (datetime.now(UTC) - clock.began).total_seconds()
+        logged = traffic.read(stack.connect(), seconds).requests
+        for name, own in traffic.by_service(logged, stack.services_of(history)).items():
+            if requests.Counts.of(own).affected:
+                yield f" Since the first change, {name} had {requests.describe(own)}."
+
+
+def _still_failing(stack: Stack, before: History, after: History) -> Sequence[str]:
+    """Return the services and public URLs that fail after a deploy or rollback.
 
     If the update added a revision to the release history, return the failures recorded there.
     Otherwise request the URLs now.
     """
     if after.next_number != before.next_number:
-        return after.revisions[-1].failing_urls
+        return after.revisions[-1].failing_services + after.revisions[-1].failing_urls
     return [one.url for one in smoke_test.check_urls(stack.services_of(after)) if one.error]

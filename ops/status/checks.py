@@ -6,6 +6,7 @@ If a finding can cause or be caused by another, give it a `Kind`, so that `next_
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -31,6 +32,7 @@ from honeydue.clients.objects import (
 from honeydue.config import changes, messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.health import requests
 from honeydue.release.drift import Drift
 from honeydue.release.history import Origin
 from honeydue.release.planning.dangers import missed_changes
@@ -49,7 +51,9 @@ class Traffic(NamedTuple):
 
     service_name: str
     requests: str
-    errors: str
+    failed: str
+    slow: str
+    refused: str
     percentile_95: str
 
 
@@ -271,27 +275,26 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
-    logged, is_complete = traffic.read(cluster, 5 * 60)
+    logged, is_complete, _ = traffic.read(cluster, 5 * 60)
     if not is_complete and any(service.hosts for service in snapshot.services.values()):
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
     at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
     for name, own in traffic.by_service(logged, snapshot.services).items():
-        errors = sum(request.failed for request in own)
-        yield Traffic(name, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
-    yield from _failing_services(snapshot, logged)
+        counts = Counter[str](one.outcome for one in own)
+        failed, slow, refused = (f"{counts[one]:,}" for one in ("failed", "slow", "refused"))
+        total = f"{len(own):,}{at_least}"
+        yield Traffic(name, total, failed, slow, refused, traffic.percentile(own, 0.95))
+        yield from _failing_service(snapshot, name, own)
 
 
-def _failing_services(snapshot: Snapshot, logged: Sequence[health.Request]) -> Iterator[Line]:
-    active = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
-    for service in (name for name, config in snapshot.services.items() if config.hosts):
-        pods = [pod for pod in active if label(pod) == service]
-        counts = health.Counts.of(traffic.served_by(pods, logged))
-        if health.users_get_errors(counts):
-            cause = f"{counts} in the last five minutes"
-            yield Finding(
-                service, "users get errors", "", cause, "", kind=Kind.RELEASE, service=service
-            )
+def _failing_service(
+    snapshot: Snapshot, name: str, logged: Sequence[requests.Request]
+) -> Iterator[Finding]:
+    pods = [pod for pod in snapshot.objects.pods if label(pod) == name and not is_terminating(pod)]
+    if requests.users_get_errors(own := traffic.served_by(pods, logged)):
+        cause = f"in the last five minutes, {requests.describe(own)}"
+        yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:

@@ -178,7 +178,8 @@ def screen(status: Status) -> str:
     parts += map(explain, status.findings)
     parts.append("\n".join(aligned(status.facts)))
     if status.traffic:
-        parts.append(table(("Last 5 min", "Requests", "Errors", "p95"), status.traffic))
+        head = ("Last 5 min", "Requests", "Failed", "Slow", "Refused", "p95")
+        parts.append(table(head, status.traffic))
     parts.append(url_table(status.urls))
     return "\n\n".join(filter(None, parts))
 

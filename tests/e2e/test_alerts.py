@@ -1,15 +1,18 @@
 """The heartbeat reports real faults and their recovery. test_rebuild.py loses its node."""
 
 import re
+import time
 
 import pytest
 
-from tests.e2e.alerts import shorten_the_interval, wait_for_ping
+from rehearsal.traffic import edge
+from tests.e2e.alerts import alerts_since, shorten_the_interval, wait_for_ping
 from tests.e2e.setups import (
     one_node,
 )
-from tests.support.actions import KUBECTL, SET
+from tests.support.actions import KUBECTL, SET, output_of, set_commit
 from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.user import User
 
 
 def frequent_heartbeat(operator: Operator) -> None:
@@ -52,3 +55,13 @@ def test_undelivered_alerts_do_not_fail_a_deploy_and_can_be_disabled(operator: O
     assert re.search(r"alerts +off\n", operator.must(*OPS, "status"))
     file.write_text(original)
     operator.up()
+
+
+def test_a_hang_raises_the_urgent_alert(operator: Operator, user: User) -> None:
+    set_commit(operator, "api", "hangs")
+    operator.up(HONEYDUE_NO_VERIFY="1")
+    began = time.time()
+    with user.requesting(["/api/tasks/"], per_second=1):
+        time.sleep(edge.RESPONSE_SECONDS)  # Traefik logs nothing until Cloudflare gives up.
+        user.soon(lambda: "api: users get errors" in "".join(alerts_since(operator, began)))
+        assert "api: users get errors" in output_of(operator, *OPS, "status", code=1)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.setups import (
-    expecting_a_failing_url,
+    set_constant,
     shorten_waits,
     shrink,
 )
@@ -53,6 +53,24 @@ def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(
         assert "DANGER" not in expect_a_rejected_canary(operator, "/api/tasks/")
 
 
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("service", "fault", "outcome"),
+    [
+        ("api", "hangs", "missing"),
+        ("api", "answers-401", "refused"),
+        ("admin", "answers-500", "failed"),
+    ],
+)
+def test_each_public_service_has_a_canary_for_each_outcome(
+    operator: Operator, service: str, fault: str, outcome: str
+) -> None:
+    (operator.home / "app/api/failure.go").unlink(missing_ok=True)
+    set_commit(operator, service, fault)
+    expect_a_rejected_canary(operator, "/api/tasks/", service, outcome)
+    (operator.home / f"app/{service}/failure.go").unlink()
+
+
 @pytest.mark.parametrize("recovery", ["rollback", "up"])
 @pytest.mark.long
 def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, recovery: str) -> None:
@@ -91,12 +109,25 @@ def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator
 
 
 @pytest.mark.long
-def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator) -> None:
+def test_smoke_test_paths_protect_a_quiet_production(operator: Operator) -> None:
+    pods = templates(operator)
     set_commit(operator, "api", "answers-500", "1")
     change(operator, {"api": {"smokeTest": ["/api/tasks/"]}})
-    with expecting_a_failing_url(operator):
-        assert re.search("the smoke test failed: https://.*/api/tasks/: 500", fails(operator))
+    assert re.search("(?s)api: the canary was rejected.* failed: GET /api/tasks/", fails(operator))
+    assert templates(operator) == pods
+    set_commit(operator, "api", "ok", "1")
+    assert re.search("the canary was promoted .* it served /api/tasks/", output_of(operator, *UP))
     change(operator, {"api": {"smokeTest": []}})
+
+
+@pytest.mark.long
+def test_pods_that_an_update_of_this_repository_replaces_are_verified(operator: Operator) -> None:
+    set_constant(operator, "honeydue.application.pods.CALLEE_SECONDS", 21)
+    text = output_of(operator, *UP)
+    assert re.search("(?s)restart +api, worker\n.*A rollback cannot undo.*api: canary:", text)
+    assert "smokeTest: [/login]" in text
+    assert operator.revisions()[-1]["rerendered"] == ["api", "worker"]
+    assert not operator.changes()
 
 
 @pytest.mark.long
@@ -106,8 +137,8 @@ def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator
     set_commit(operator, "api", "answers-500", "2")
     with User(operator).requesting(["/api/tasks/"] * 4 + ["/"] * 36, per_second=10):
         text = output_of(operator, *UP)
-    assert re.search(r"Production runs .* api: [1-9]\d* errors in \d+ requests", text)
-    assert "errors in" in operator.revisions()[-1]["verification"]
+    assert re.search(r"Production runs .* api: \d+ requests: [1-9]\d* failed", text)
+    assert "failed" in operator.revisions()[-1]["verification"]
 
 
 @pytest.mark.long

@@ -92,17 +92,21 @@ def set_secret(operator: Operator, name: str, value: str) -> None:
     operator.must(*words, typed=value)
 
 
-def expect_a_rejected_canary(operator: Operator, path: str) -> str:
-    """Run `up` while a user sends three requests a second. Return its output."""
-    user, pods = User(operator), templates(operator)
-    with user.requesting([f"{path}?token=in-the-query"], per_second=3) as statuses:
+def expect_a_rejected_canary(
+    operator: Operator, path: str, service: str = "api", outcome: str = "failed"
+) -> str:
+    """Run `up` while users send three requests a second. Return its output."""
+    user, pods, host = User(operator), templates(operator), f"{service}.honeydue.test"
+    with user.requesting([f"{path}?token=in-the-query"], per_second=3, host=host) as statuses:
         text = fails(operator)
-    print(statuses.count(500), "of", len(statuses), "requests failed")
-    assert re.search(rf"(?s)the canary was rejected.*\d+ failed: {path}\n +\| ", text)
+    affected = len(statuses) - statuses.count(200)
+    print(affected, "of", len(statuses), "requests were affected")
+    evidence = "it hangs" if outcome == "missing" else rf"\d+ {outcome}: GET {path}\n +\| "
+    assert re.search(rf"(?s){service}: the canary was rejected.*{evidence}", text)
     assert "in-the-query" not in text
-    assert 3 <= len(statuses) - statuses.count(200) <= 15
+    assert 3 <= affected <= (15 if (service, outcome) == ("api", "failed") else 25)
     assert templates(operator) == pods
-    assert {user.request("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
+    assert {user.request(host, path=path).status_code for _ in range(8)} == {200}
     return text
 
 

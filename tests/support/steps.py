@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 
+from honeydue.clients.traffic import AccessLog
 from honeydue.errors import OpsError
 from tests.support.fake_cluster import typed
 
@@ -37,8 +38,11 @@ class Steps:
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
             "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
             "release.revert.generations": lambda _: {},
-            "release.verification.canary.is_possible": lambda *_: True,
-            "release.verification.canary.run": lambda *_: self.note("canary"),
+            "release.verification.observation.Verification._replaces_serving_pods": lambda *_: True,
+            "release.verification.canary.Canary.run": lambda one: self.note(
+                f"canary of {one.service.name}"
+            ),
+            "clients.traffic.read": lambda *_: AccessLog(self.note("baseline"), True),
             "release.verification.observation.Verification.finish": lambda *_: (
                 self.note("observation") or ""
             ),

@@ -6,7 +6,9 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from itertools import cycle
 from typing import Final
 
 import httpx
@@ -19,7 +21,7 @@ TIMEOUT_SECONDS: Final = 300.0  # Only a stalled machine needs more than a few s
 
 
 @contextmanager
-def repeating(action: Callable[[], None], *, pause: float) -> Iterator[None]:
+def repeating(action: Callable[[], object], *, pause: float) -> Iterator[None]:
     """Repeat the action in a thread while the block runs. `pause`: in seconds."""
     over = threading.Event()
 
@@ -98,14 +100,27 @@ class User:
             yield responses
 
     @contextmanager
-    def requesting(self, paths: list[str], *, per_second: float) -> Iterator[list[int]]:
-        """Request these paths of the API in turn. Yield the list that collects the statuses."""
+    def requesting(
+        self, paths: list[str], *, per_second: float, host: str = "api.honeydue.test"
+    ) -> Iterator[list[int]]:
+        """Request these paths in turn, as independent users who each wait for ten seconds.
+
+        Yield the list that collects the statuses, with 0 for a timeout.
+        """
         statuses: list[int] = []
+        turns = cycle(paths)
 
-        def request() -> None:
-            statuses.append(browser.get(paths[len(statuses) % len(paths)]).status_code)
+        def request(path: str) -> None:
+            try:
+                statuses.append(browser.get(path, timeout=10).status_code)
+            except httpx.TransportError:
+                statuses.append(0)
 
-        with self.browser("api.honeydue.test") as browser, repeating(request, pause=1 / per_second):
+        with (
+            self.browser(host) as browser,
+            ThreadPoolExecutor(100) as pool,
+            repeating(lambda: pool.submit(request, next(turns)), pause=1 / per_second),
+        ):
             yield statuses
 
     def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:

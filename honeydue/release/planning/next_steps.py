@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from itertools import takewhile
 from typing import Final
 
 from honeydue import commands
@@ -201,7 +202,9 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
     history = situation.history
     if not history.deployed or history.deployed.action == "rollback":
         return None
-    deploy = history.source_of(history.deployed)
+    # A later revision of the same release has changed nothing that a rollback would undo.
+    same = takewhile(lambda one: one.release == history.targets[-1].release, history.targets[::-1])
+    deploy = history.source_of([*same][-1])
     previous = restore.earlier(history, history.deployed)[:1]
     if not previous or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
         return None
@@ -348,6 +351,9 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     intended = history.revision(operation.revision)
     target = history.revision(failed.rollback_to or history.targets[-1].number)
     migrations = restore.later_schema_changes(history, target.number, target.database)
+    if failed.rerendered:
+        purpose = "if an update of this repository is the cause, revert it with git, then"
+        yield Step(purpose, commands.ops("deploy --settings-only"))
     yield Step("to fix the code, commit the fix, then", commands.ops("deploy"))
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", commands.ops("deploy --settings-only"))

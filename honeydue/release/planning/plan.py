@@ -9,14 +9,15 @@ from typing import Any
 
 from honeydue.config import changes, services, sides
 from honeydue.config.images import Digests
+from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Deploy, Operation, Restore
-from honeydue.config.parsing import read_services
+from honeydue.config.parsing import parse, read_services
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
-from honeydue.health import Counts
+from honeydue.health.requests import Counts
 from honeydue.release.drift import Drift
 from honeydue.release.history import History, Origin, Revision
-from honeydue.release.release import Release
+from honeydue.release.release import Release, pod_templates
 
 
 @dataclass(frozen=True)
@@ -57,8 +58,16 @@ class Plan:
         return Release.of(self.settings, known | self.built)
 
     @cached_property
+    def templates(self) -> dict[str, str]:
+        return pod_templates(self.settings)
+
+    @cached_property
     def changes_the_release(self) -> bool:
-        return not (self.history.current and self.release.is_like(self.history.current))
+        """True if the release, or the pods that the program renders for it, will change."""
+        deployed = self.history.deployed
+        if not deployed or deployed.templates != self.templates:
+            return True
+        return not self.release.is_like(self.history.release_of(deployed))
 
     @cached_property
     def deploys(self) -> bool:
@@ -96,13 +105,39 @@ class Plan:
     @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""
-        declared = self.settings.services.values()
-        names = [one.name for one in declared if one.replicas and not one.schedule]
-        return [
-            name
-            for name in (*names, services.REDIS)
-            if any(self.release.replaces_pods_of(old, name) for old in self._running)
-        ]
+        running = [*self.history.unfinished, *self.history.live]
+        return self._with_other_pods(self.release, self.templates, running)
+
+    @cached_property
+    def rerendered(self) -> list[str]:
+        """The Deployments that would get new pods even with the deployed release.
+
+        The cause is usually an update of this repository. A rollback renders the old settings with
+        the same program and infrastructure, so it cannot undo such a change.
+        """
+        deployed, release = self.history.deployed, self.history.current
+        if not (deployed and release and self.restarts):
+            return []
+        config = sides.with_release(self.settings.config, release.settings)
+        try:
+            settings = parse(self.settings.stack, config)
+        except SettingsError:
+            return []
+        again = Release.of(settings, release.digests)
+        return self._with_other_pods(again, pod_templates(settings), [deployed])
+
+    def _with_other_pods(
+        self, release: Release, templates: dict[str, str], revisions: Sequence[Revision]
+    ) -> list[str]:
+        def differs(name: str, revision: Revision) -> bool:
+            old = self.history.release_of(revision)
+            is_rendered_alike = revision.templates.get(name) == templates[name]
+            return release.replaces_pods_of(old, name) or (
+                name in old.pods and not is_rendered_alike
+            )
+
+        stored = [one for one in revisions if one.release in self.history.releases]
+        return [name for name in templates if any(differs(name, one) for one in stored)]
 
     @property
     def migrations(self) -> list[Service]:
@@ -164,19 +199,19 @@ class Plan:
     def verify_seconds(self) -> int:
         """How long to watch new pods for crashes and errors. 0 disables this and the canary."""
         is_skipped = self.operation.no_verify or self.operation.action == "rebuild"
-        return 0 if is_skipped or not self.deploys else self.settings.verify_seconds
+        resets_pods = any(one.kind == "Deployment" for one in self.reverted_changes)
+        is_needed = self.deploys or resets_pods
+        return self.settings.verify_seconds if is_needed and not is_skipped else 0
 
     @property
-    def canary(self) -> str | None:
-        """The name of the service whose rollout will pause to test one new pod, or None."""
+    def canaries(self) -> list[str]:
+        """The services whose rollouts will pause to test one new pod."""
         # A canary would prolong the time in which users write to two databases.
         has_same_database = {one.database for one in self.history.live} == {self.release.database}
         if not (self.verify_seconds and self._is_new_release and has_same_database):
-            return None
-        for name, service in self.settings.services.items():
-            if service.primary and service.hosts and service.replicas and not service.singleton:
-                return name
-        return None
+            return []
+        declared = self.settings.services.values()
+        return [one.name for one in declared if one.hosts and one.replicas and not one.singleton]
 
     @property
     def _is_new_release(self) -> bool:
@@ -201,20 +236,16 @@ class Plan:
             return self.history.unfinished[0].failing_before
         return tuple(failing_now)
 
-    def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
-        """Return each service's normal request and error counts, to compare its new pods with.
+    def earlier_baseline(self, name: str) -> Counts | None:
+        """Return a service's failures before an unfinished deploy that may have raised them since.
 
-        These are usually `measured_now`. But an earlier failed deploy may have raised the current
-        error rate, which would make a bad release look normal. So use the counts from before the
-        failed deploy in two cases:
-
-        - It ran a database migration.
-        - It replaced pods, and this run deploys a new release.
+        That deploy ran a migration, or it replaced pods and this run deploys a new release. The
+        current failures would then make a bad release look normal.
         """
         for revision in self.history.unfinished:
             if revision.migrations or (revision.went_live and self._is_new_release):
-                return measured_now | revision.baseline
-        return measured_now
+                return revision.baseline.get(name, Counts())
+        return None
 
     # The revision
 
@@ -241,6 +272,8 @@ class Plan:
             status="pending",
             phase="infrastructure",
             changed=tuple(map(changes.short_name, self.changes)),
+            templates=self.templates,
+            rerendered=tuple(self.rerendered),
             rollback_to=self.target.number if self.target else None,
             code_only=self.code_only,
             reverted=tuple(drift.name for drift in self.reverted_changes),

@@ -108,7 +108,13 @@ def _steps(plan: Plan) -> Iterator[Line]:
     if plan.restarts:
         is_built = len(plan.release.digests) == len(plan.release.commits)
         condition = "" if is_built else ", if their images or settings change"
+        if not all(one.templates for one in plan.history.live):  # Version 3.0.0 recorded none.
+            condition = ", if their pod templates change"
         yield "restart", ", ".join(plan.restarts) + condition
+    if plan.rerendered:
+        names = ", ".join(plan.rerendered)
+        yield "update", f"this repository or the infrastructure settings have changed for {names}"
+        yield "", "A rollback cannot undo that. To undo it, revert that change and deploy again"
 
 
 def _migrations(plan: Plan) -> Iterator[Line]:
@@ -126,9 +132,8 @@ def _migrations(plan: Plan) -> Iterator[Line]:
 
 def _verification(plan: Plan) -> Iterator[Line]:
     if plan.restarts and plan.verify_seconds:
-        canary = (
-            f", starting with a canary of {plan.canary}" if plan.canary in plan.restarts else ""
-        )
+        names = ", ".join(name for name in plan.canaries if name in plan.restarts)
+        canary = f", starting with a canary of {names}" if names else ""
         yield Label.VERIFY, f"new pods will be observed for {plan.verify_seconds} s{canary}"
     elif plan.affects_the_schema and plan.verify_seconds:
         yield Label.VERIFY, f"error rates will be monitored for {plan.verify_seconds} s"
@@ -164,6 +169,10 @@ def _returns_to(plan: Plan) -> Revision | None:
 def _restore(plan: Plan, target: Revision) -> Iterator[Line]:
     for name in sorted(plan.release.commits.keys() - target.images.keys()):
         yield "image", f"{name} will keep its newer image, because {target} has no image for it"
+    for one in plan.history.revisions:
+        if one.number > target.number and one.rerendered and one.has_succeeded:
+            names = ", ".join(one.rerendered)
+            yield "update", f"{names} will keep what {one} changed outside the release"
     for revision in later_schema_changes(plan.history, target.number, plan.release.database):
         if revision.migrations:
             backup = f"Backup {revision.backup}" if revision.backup else "No backup"

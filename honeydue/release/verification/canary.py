@@ -3,65 +3,171 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Any, Final
 
+import pulumi
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import health
 from honeydue.application import rollout
 from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import CLIENT_NAME, JSON_PATCH, NAME, path
 from honeydue.clients.objects import filled, is_true, metadata, name_of, status_of
-from honeydue.clients.waiting import Report, wait_until
-from honeydue.errors import UnreachableError
-from honeydue.health import Counts
+from honeydue.clients.urls import UrlCheck
+from honeydue.clients.waiting import Report, no_report, wait_until
+from honeydue.config.services import Service
+from honeydue.errors import PlatformError, UnreachableError
+from honeydue.health.comparison import ENOUGH_REQUESTS, Baseline, Trial
+from honeydue.health.requests import Request, describe, long_polls, with_long_polls
 from honeydue.release.verification import evidence
+from honeydue.release.verification.canary_probe import CanaryProbe
 
 POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5
 _DRAIN_SECONDS: Final = 3
 """How long Traefik may still send requests to a terminating pod."""
 _YEAR: Final = 365 * 24 * 3600
+REASONS: Final[Mapping[str, str]] = {
+    "failed": "more requests fail",
+    "slow": "more requests are slow",
+    "refused": "more requests are refused with a 4xx status",
+    "missing": "it completes too few requests, so it hangs or refuses connections",
+}
 
 
-def is_possible(cluster: Cluster, name: str) -> bool:
-    """Return True if the Deployment still has a ready old pod to compare a canary pod with."""
-    _, old = rollout.new_and_old_pods(cluster, name)
-    return any(is_true(pod, "Ready") for pod in old)
+@dataclass(frozen=True, kw_only=True)
+class Canary:
+    """The canary of one service."""
+
+    cluster: Cluster
+    service: Service
+    period: int
+    """The planned observation time in seconds."""
+    baseline: Baseline
+    urls: Sequence[UrlCheck]
+    """What the new pod must serve before it is promoted."""
+    anyway: str
+    """The end of a rejection's message, which says how to deploy without verification."""
+    report: Report
+    check: Callable[[], None]
+    """This is called regularly, and can raise an exception to stop the canary."""
+
+    def run(self) -> None:
+        """Pause the rollout at one new pod, and resume it if that pod is no worse than the old.
+
+        Raises OpsError. The rollout then stays paused, and the caller must `abort` it.
+        """
+        cluster, name = self.cluster, self.service.name
+        spec = filled(cluster.get(Deployment, name).spec)
+        rollout.wait(cluster, name, self.report, self.check, until=_has_a_new_pod)
+        pause: dict[str, Any] = {"paused": True}
+        if spec.replicas == 1:
+            # Even a paused Deployment removes its old pods once all new ones are available (`scale`
+            # in kubernetes/pkg/controller/deployment/sync.go). So keep the canary unavailable.
+            pause |= {"minReadySeconds": _YEAR, "progressDeadlineSeconds": _YEAR + 1}
+        cluster.patch(Deployment, name, spec=pause)
+        rollout.wait(
+            cluster,
+            name,
+            self.report,
+            self.check,
+            until=lambda _: _ready_since(rollout.new_and_old_pods(cluster, name)[0]) is not None,
+            timeout=spec.progressDeadlineSeconds,
+        )
+        self.compare()
+        cluster.patch(Deployment, name, spec={field: getattr(spec, field) for field in pause})
+
+    def compare(self) -> None:
+        """Watch the ready canary until it can be promoted. Raises OpsError if it is rejected."""
+        name = self.service.name
+        sample, probe = _Sample(self.cluster, name, self.baseline), CanaryProbe(self.urls)
+        lines: dict[float, str] = {}
+        verdict = "wait"
+        while verdict == "wait" or probe.pending:
+            time.sleep(POLL_SECONDS)
+            self.check()
+            trial = sample.update()
+            line = f"{name}: canary: {describe(trial.new)}; old pods: {describe(trial.old)}"
+            self.report(lines.setdefault(trial.seconds // REPORT_SECONDS, line))
+            verdict = trial.verdict(self.period)
+            if verdict in REASONS:
+                self._reject(REASONS[verdict], sample)
+            if unserved := probe.step(trial):
+                self._reject(f"it does not serve {unserved}", sample)
+        if not _ready_since(sample.new_pods):
+            self._reject("it is no longer ready", sample)
+        if not sample.was_read:
+            raise PlatformError(unreadable_log(name) + self.anyway)
+        self._announce(sample.trial, probe)
+
+    def _reject(self, reason: str, sample: _Sample) -> None:
+        trial = sample.trial
+        other = f"old pods: {describe(trial.old)}"
+        if trial.share == 1:
+            other = f"before:   {describe(self.baseline.requests)}"
+        what = f"{self.service.name}: the canary was rejected, because {reason}"
+        what += f"\n  new pod:  {describe(trial.new)}\n  {other}"
+        error = evidence.explain(self.cluster, what, sample.new_pods, trial.new)
+        error.what += self.anyway
+        raise error
+
+    def _announce(self, trial: Trial, probe: CanaryProbe) -> None:
+        name = self.service.name
+        served = f"; it served {', '.join(probe.served)}" if probe.served else ""
+        self.report(f"{name}: the canary was promoted after {describe(trial.new)}{served}")
+        if probe.unchecked:
+            pulumi.log.warn(
+                f"{name}: the canary was not tested on {', '.join(probe.unchecked)}, because the "
+                "requests reached no pod. A login, a rate limit or a cache can cause this."
+            )
+        if len(trial.new) + len(trial.old) < ENOUGH_REQUESTS and not self.service.smoke_test:
+            pulumi.log.warn(
+                f"{name} had too little traffic to judge its canary. To test future canaries, list "
+                f"paths that must succeed in honeydue:services.{name}, as in `smokeTest: [/login]`."
+            )
 
 
-def run(
-    cluster: Cluster, name: str, period: int, report: Report, check: Callable[[], None]
-) -> None:
-    """Pause the rollout at one new pod, and resume it if that pod is no worse than the old ones.
+def unreadable_log(name: str) -> str:
+    return f"{name} could not be verified, because Traefik's access log is unreadable on every node"
 
-    `period` is the planned observation time in seconds. `check` is called regularly, and can raise
-    an exception to stop the canary. After an error the rollout stays paused, and the caller must
-    `abort` it.
-    """
-    spec = filled(cluster.get(Deployment, name).spec)
-    rollout.wait(cluster, name, report, check, until=_has_a_new_pod)
-    pause: dict[str, Any] = {"paused": True}
-    if spec.replicas == 1:
-        # Even a paused Deployment removes its old pods once all new ones are available
-        # (`scale` in kubernetes/pkg/controller/deployment/sync.go). So keep the canary unavailable.
-        pause |= {"minReadySeconds": _YEAR, "progressDeadlineSeconds": _YEAR + 1}
-    cluster.patch(Deployment, name, spec=pause)
-    rollout.wait(
-        cluster,
-        name,
-        report,
-        check,
-        until=lambda _: _ready_since(rollout.new_and_old_pods(cluster, name)[0]) is not None,
-        timeout=spec.progressDeadlineSeconds,
-    )
-    _compare(cluster, name, period, report, check)
-    cluster.patch(Deployment, name, spec={field: getattr(spec, field) for field in pause})
+
+class _Sample:
+    """Collects the requests of a service's new and old pods since its canary became ready."""
+
+    def __init__(self, cluster: Cluster, name: str, baseline: Baseline) -> None:
+        self._cluster = cluster
+        self._name = name
+        self.new_pods, self._old_pods = rollout.new_and_old_pods(cluster, name)
+        since = _ready_since(self.new_pods)  # by the node's clock, like the access log
+        self.trial = Trial(baseline=baseline, since=since or datetime.now(UTC), share=1)
+        self.was_read = False
+        self._began = self._read_at = time.monotonic()
+        self._logged: set[Request] = set()
+
+    def update(self) -> Trial:
+        now = time.monotonic()
+        with suppress(UnreachableError):
+            log = traffic.read(self._cluster, now - self._read_at + 5)  # The set drops the overlap.
+            self._logged.update(one for one in log.requests if one.at >= self.trial.since)
+            self._read_at = now if log.is_complete else self._read_at
+            self.was_read |= log.is_readable
+            self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
+        old = traffic.served_by(self._old_pods, self._logged)
+        polls = self.trial.baseline.long_polls | long_polls(old)
+        has_old_pods = any(is_true(pod, "Ready") for pod in self._old_pods)
+        self.trial = replace(
+            self.trial,
+            seconds=now - self._began,
+            new=with_long_polls(traffic.served_by(self.new_pods, self._logged), polls),
+            old=with_long_polls(old, polls),
+            share=1 / (len(self._old_pods) + 1) if has_old_pods else 1,
+        )
+        return self.trial
 
 
 def _has_a_new_pod(deployment: Deployment) -> bool:
@@ -74,52 +180,17 @@ def _ready_since(pods: list[Pod]) -> datetime | None:
     return min((filled(one.lastTransitionTime) for one in ready), default=None)
 
 
-def _compare(
-    cluster: Cluster, name: str, period: int, report: Report, check: Callable[[], None]
-) -> None:
-    new_pods, old_pods = rollout.new_and_old_pods(cluster, name)
-    since = _ready_since(new_pods)  # by the node's clock, like the access log
-    began = read_at = time.monotonic()
-    lines: dict[float, str] = {}
-    logged: set[health.Request] = set()
-    verdict = "wait"
-    while verdict == "wait":
-        time.sleep(POLL_SECONDS)
-        check()
-        now = time.monotonic()
-        with suppress(UnreachableError):
-            log = traffic.read(cluster, now - read_at + 5)  # The set drops the overlap.
-            logged.update(one for one in log.requests if not since or one.at >= since)
-            read_at = now if log.is_complete else read_at
-            new_pods, old_pods = rollout.new_and_old_pods(cluster, name)  # A pod may be replaced.
-        requests = traffic.served_by(new_pods, logged)
-        new = Counts.of(requests)
-        old = Counts.of(traffic.served_by(old_pods, logged))
-        line = f"{name}: canary: {new}; old pods: {old}"
-        report(lines.setdefault((now - began) // REPORT_SECONDS, line))
-        verdict = health.judge_canary(new, old, now - began, period)
-    if verdict == "reject":
-        what = f"{name}: the canary was rejected: the new pod had {new}, the old pods had {old}"
-        raise evidence.explain(cluster, what, new_pods, requests)
-    if not _ready_since(new_pods):
-        raise evidence.explain(cluster, f"{name}: the canary is no longer ready", new_pods)
-    result = (
-        health.describe_traffic(new) if read_at == now else "not every access log could be read"
-    )
-    report(f"{name}: the canary was promoted: {result}")
-
-
 def abort(cluster: Cluster, name: str) -> bool:
     """Cancel a canary: restore the Deployment's old pod template, and unpause its rollout.
 
     This has the same effect as `kubectl rollout undo`.
 
-    Return False if no old pod is left to restore. Raises OpsError.
+    Return False if there is no old template. Raises OpsError.
     """
     *earlier, newest = rollout.replica_sets(cluster, name)
-    stable = max(earlier, key=lambda one: filled(one.status).readyReplicas or 0, default=None)
-    if not stable or not filled(stable.spec).replicas:
+    if not earlier:
         return False
+    stable = max(reversed(earlier), key=lambda one: filled(one.status).readyReplicas or 0)
     spec = filled(stable.spec).to_dict()
     del spec["template"]["metadata"]["labels"]["pod-template-hash"]
     # The ReplicaSet has a copy of the annotations that the Deployment had at the time.
@@ -132,6 +203,8 @@ def abort(cluster: Cluster, name: str) -> bool:
     }
     patch = [{"op": "add", "path": field, "value": value} for field, value in fields.items()]
     cluster.request(JSON_PATCH, f"{path(Deployment, name)}?fieldManager={CLIENT_NAME}", patch)
+    if not filled(stable.spec).replicas:  # The old pods were gone before the rollout paused.
+        rollout.wait(cluster, name, no_report)
     # The controller would keep the canary for as long as one of the old pods is not ready.
     cluster.patch(ReplicaSet, name_of(newest), spec={"replicas": 0})
     wait_until(lambda: [*map(name_of, rollout.pods_of(newest, _pods(cluster, name)))], 30)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,6 +16,7 @@ from honeydue.clients.local_files import save_file
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import container_statuses, created, is_true, label, name_of, node_of
 from honeydue.errors import ReleaseError
+from honeydue.health.requests import Request
 
 LOG_LINES: Final = 2000
 """The number of log lines to save per container."""
@@ -23,22 +25,30 @@ PODS: Final = 5
 
 
 def explain(
-    cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[health.Request] = ()
+    cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[Request] = ()
 ) -> ReleaseError:
     """Return an error that adds diagnostic details to the message `what`.
 
-    The details are the URL paths of the failed `requests`, and the last log lines of the first pod.
-    Secret values are masked.
+    The details are the endpoints of the `requests` that were not ok, and the last log lines of the
+    first pod. Secret values are masked.
     """
     mask = masking(cluster)
-    paths = health.failing_paths(requests)
-    lines = [what, *(f"{count} failed: {mask(path)[:120]}" for path, count in paths[:5])]
-    if paths[5:]:
-        lines.append(f"and {len(paths) - 5} more paths")
+    lines = [what, *describe_endpoints(cluster, requests)]
     lines += [
         f"| {line}" for pod in pods[:1] for line in last_log_lines(cluster, name_of(pod), mask, 5)
     ]
     return ReleaseError("\n  ".join(lines), service=label(pods[0]) if pods else "")
+
+
+def describe_endpoints(cluster: Cluster, requests: Collection[Request]) -> list[str]:
+    """Return lines such as `12 failed: GET /api/tasks/`, most frequent first, without secrets."""
+    counts = Counter((one.outcome, one.endpoint) for one in requests if one.outcome != "ok")
+    mask = masking(cluster) if counts else str
+    lines = [
+        f"{count} {outcome}: {mask(endpoint)[:120]}"
+        for (outcome, endpoint), count in counts.most_common(5)
+    ]
+    return [*lines, f"and {len(counts) - 5} more paths"] if len(counts) > 5 else lines
 
 
 def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> Path | None:

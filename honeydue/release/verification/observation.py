@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from threading import Lock
+from threading import Event, Lock
 from typing import Final
 
 import pulumi
@@ -27,13 +27,19 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import is_in_canary
 from honeydue.clients.objects import filled, has_ended, is_terminating, is_true, label, uid_of
 from honeydue.clients.waiting import Report
-from honeydue.errors import OpsError, UnreachableError
-from honeydue.health import Counts
+from honeydue.config import operation
+from honeydue.config.operation import Deploy
+from honeydue.config.services import REDIS
+from honeydue.errors import OpsError, PlatformError, UnreachableError
+from honeydue.health.comparison import ENOUGH_REQUESTS, HANG_SECONDS, Baseline, most_are
+from honeydue.health.requests import Counts, Request, describe, users_get_errors, with_long_polls
 from honeydue.release.planning.plan import Plan
-from honeydue.release.verification import canary, evidence
+from honeydue.release.verification import canary, evidence, smoke_test
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1
+LOG_SECONDS: Final = 5
+"""How often to reread the access log while requests may be hanging."""
 
 
 @dataclass
@@ -51,16 +57,30 @@ class _Observation:
 
 
 class Verification:
-    """Watches a deploy's new pods. Methods raise OpsError if pods fail or HTTP errors rise."""
+    """Watches a deploy's new pods. Methods raise OpsError if pods or their requests fail.
 
-    def __init__(self, cluster: Cluster, plan: Plan) -> None:
-        self.baseline: Mapping[str, Counts] = {}
-        """Service → its requests in the minutes before the release."""
+    `hosts` are those that already route to this cluster. `failing_urls` failed before the deploy.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        plan: Plan,
+        hosts: Collection[str] = (),
+        failing_urls: Collection[str] = (),
+    ) -> None:
+        self.failing_services: list[str] = []
+        """The services that fail most of their requests, although not because of this release."""
+        self._hosts = hosts
+        self._failing_urls = failing_urls
+        self._baselines: dict[str, Baseline] = {}
+        self._measured_at: float | None = None
+        self._canaries: list[Event] = []
         self._cluster = cluster
         self._plan = plan
         self._period = plan.verify_seconds
         self._observations: dict[str, _Observation] = {}
-        self._earlier_pods: set[str] = set()
+        self._earlier_pods: list[Pod] = []
         self._changed = {job.name for job in plan.migrations}
         self._evidence: Path | None = None
         self._lock = Lock()
@@ -69,8 +89,7 @@ class Verification:
     def start(self, report: Report) -> None:
         """Prepare to verify a deploy. Call this before the other methods.
 
-        Remove any canary pod that an interrupted deploy left behind, and measure each public
-        service's current error rate, with which its new pods will be compared.
+        Remove any canary pod that an interrupted deploy left behind.
         """
         plan = self._plan
         # A deploy that recorded its own failure has already saved its pods' logs and events.
@@ -84,17 +103,33 @@ class Verification:
                 report(f"{label(deployment)}: removing the canary of the interrupted run")
                 canary.abort(self._cluster, label(deployment))
         if self._period:
-            self._measure_baseline()
+            self._earlier_pods = [pod for pod in self._cluster.all(Pod) if not is_terminating(pod)]
 
-    def _measure_baseline(self) -> None:
-        pods = [pod for pod in self._cluster.all(Pod) if not is_terminating(pod)]
-        self._earlier_pods = {*map(uid_of, pods)}
-        logged = traffic.read(self._cluster, BASELINE_SECONDS).requests
-        measured = {}
-        for name in self._public_services:
-            own = traffic.served_by([pod for pod in pods if label(pod) == name], logged)
-            measured[name] = health.baseline(own, datetime.now(UTC))
-        self.baseline = self._plan.baseline(measured)
+    def measure_baseline(self) -> dict[str, Counts]:
+        """Read what each public service's new pods will be compared with, unless that is done.
+
+        Call this just before the first migration or new pod. Return the failures, for the history.
+        """
+        if self._period and self._measured_at is None:
+            self._measured_at, now = time.monotonic(), datetime.now(UTC)
+            log = traffic.read(self._cluster, BASELINE_SECONDS)
+            for name in self._public_services:
+                own = traffic.served_by(self._earlier_pods_of(name), log.requests)
+                earlier = self._plan.earlier_baseline(name)
+                self._baselines[name] = Baseline(now, own, log.is_complete, earlier)
+        return {name: baseline.failures() for name, baseline in self._baselines.items()}
+
+    def _earlier_pods_of(self, name: str) -> list[Pod]:
+        return [pod for pod in self._earlier_pods if label(pod) == name]
+
+    @property
+    def _anyway(self) -> str:
+        """The line of an error that says how to deploy a release whose requests look worse."""
+        if not isinstance(deploy := self._plan.operation, Deploy):
+            return ""
+        up = f"{operation.NO_VERIFY}=1 {commands.pulumi('up')}"
+        command = f"{deploy.command} --no-verify" if deploy.command else up
+        return f"\n  If you expect this, deploy without verification: {command}"
 
     # During the rollouts
 
@@ -104,25 +139,48 @@ class Verification:
         Its new pods continue to be watched for failures until `finish` returns.
         """
         self._changed.add(name)
-        if self._period and name in self._plan.settings.services:
+        if self._period:
+            self.measure_baseline()  # Redis is rolled out before the backup.
             self._observations[name] = _Observation(self._template(name))
-        if self._plan.canary == name and canary.is_possible(self._cluster, name):
+        if name in self._plan.canaries and self._replaces_serving_pods(name):
             self._run_canary(name, report)
         return rollout.wait(self._cluster, name, report, self._check_regularly)
 
+    def _replaces_serving_pods(self, name: str) -> bool:
+        """Return True if the service had ready pods of another template, even if they are gone."""
+        current = rollout.template_hash(self._cluster, name)
+        ready = [pod for pod in self._earlier_pods_of(name) if is_true(pod, "Ready")]
+        return any(label(pod, rollout.TEMPLATE_HASH) != current for pod in ready)
+
     def _run_canary(self, name: str, report: Report) -> None:
+        services = self._plan.settings.services
+        checks = smoke_test.extra_checks(services, name, self._hosts)
+        self._canaries.append(finished := Event())
         try:
-            canary.run(self._cluster, name, self._period, report, self._check_regularly)
+            canary.Canary(
+                cluster=self._cluster,
+                service=services[name],
+                period=self._period,
+                baseline=self._baselines[name],
+                urls=[one for one in checks if one.url not in self._failing_urls],
+                anyway=self._anyway,
+                report=report,
+                check=self._check_regularly,
+            ).run()
         except OpsError as error:
             self.save_evidence(error.what)
-            outcome = "The old pods could not be restored."
-            with suppress(OpsError):
-                if self._template(name) != self._observations[name].template:
-                    outcome = "The manual change was kept, and the rollout is still paused."
-                elif canary.abort(self._cluster, name):
-                    outcome = f"The new pod was removed, and the old pods of {name} are serving."
-            error.what += f"\n  {outcome}"
+            error.what += f"\n  {self._remove_canary(name)}"
             raise
+        finally:
+            finished.set()
+
+    def _remove_canary(self, name: str) -> str:
+        with suppress(OpsError):
+            if self._template(name) != self._observations[name].template:
+                return f"The manual change was kept, and the rollout of {name} is still paused."
+            if canary.abort(self._cluster, name):
+                return f"The canary of {name} was removed, and its old pods are serving."
+        return f"The old pods of {name} could not be restored."
 
     def _template(self, name: str) -> PodSpec | None:
         return filled(self._cluster.get(Deployment, name).spec).template.spec
@@ -166,17 +224,18 @@ class Verification:
             time.sleep(min(POLL_SECONDS, left))
             self._check_regularly()
         self._check_pods()
-        results = "; ".join(f"{name}: {self._judge(name)}" for name in self._observations)
+        results = "; ".join(f"{name}: {self._judge(name, report)}" for name in self._observations)
         return f"Observed for {self._period} s: {results}"
 
     def _choose_services(self) -> None:
         """Select the services to watch for failures.
 
-        These are the services with new pods and, after a database migration, all public services.
+        These are the services with new pods and, after a migration or with a new Redis, all
+        public services.
         """
         self._check_pods()
         self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
-        if self._plan.affects_the_schema:
+        if self._plan.affects_the_schema or REDIS in self._observations:
             # The migration finished before the first rollout began.
             starts = filter(None, (one.since for one in self._observations.values()))
             since = min(starts, default=time.monotonic())
@@ -194,21 +253,25 @@ class Verification:
         A pod is new if it was created during this Pulumi run. If the deploy changes the
         application's images or settings, every pod in `observation` is treated as new.
         """
-        kept = set() if self._plan.changes_the_release else self._earlier_pods
+        kept = set() if self._plan.changes_the_release else {*map(uid_of, self._earlier_pods)}
         return any(uid_of(pod) not in kept for pod in observation.pods)
 
     def _seconds_left(self) -> float:
         latest = max(observation.since or 0 for observation in self._observations.values())
         return latest + self._period - time.monotonic()
 
-    def _judge(self, name: str) -> str:
+    def _judge(self, name: str, report: Report) -> str:
         observation = self._observations[name]
         pods = [pod for pod in observation.pods if not has_ended(pod)]
         if observation.has_new_pods:
             self._require_ready(name, pods)
         if name not in self._public_services:
             return "no restarts"
-        return self._judge_traffic(name, pods, time.monotonic() - filled(observation.since))
+        log = self._read_requests(name, pods, report)
+        if not (log.is_readable or self._plan.target):
+            raise PlatformError(canary.unreadable_log(name) + self._anyway)
+        self._judge_requests(name, pods, log.requests)
+        return _describe(log)
 
     def _require_ready(self, name: str, pods: list[Pod]) -> None:
         if not pods:
@@ -218,25 +281,59 @@ class Verification:
             what = f"{name}: a new pod is no longer ready\n  {probe}".strip()
             raise evidence.explain(self._cluster, what, unready)
 
-    def _judge_traffic(self, name: str, pods: list[Pod], seconds: float) -> str:
-        log = traffic.read(self._cluster, seconds)
-        requests = traffic.served_by(pods, log.requests)
-        counts = Counts.of(requests)
-        before = self.baseline.get(name, Counts())
-        if health.errors_have_risen(requests, before):
-            what = f"{name}: errors have risen to {counts}, from {before} before the release"
-            raise evidence.explain(self._cluster, what, pods, requests)
-        if health.users_get_errors(counts):
-            status = commands.ops("status")
-            pulumi.log.warn(
-                f"{name} had {counts}. The error rate shows no sustained increase, so this does "
-                f"not fail the deploy. To check it: {status}"
+    def _read_requests(self, name: str, pods: list[Pod], report: Report) -> traffic.AccessLog:
+        """Return the requests of these pods. If some may be hanging, wait until they have ended."""
+        baseline, since = self._baselines[name], filled(self._observations[name].since)
+        deadline = time.monotonic() + HANG_SECONDS
+        while True:
+            seconds = time.monotonic() - since
+            log = traffic.read(self._cluster, seconds)
+            own = with_long_polls(traffic.served_by(pods, log.requests), baseline.long_polls)
+            of_any_pod = traffic.served_by([*pods, *self._earlier_pods_of(name)], log.requests)
+            has_dried_up = baseline.has_dried_up(of_any_pod, datetime.now(UTC), seconds)
+            if (log.is_readable and not has_dried_up) or time.monotonic() >= deadline:
+                return log._replace(requests=own)
+            report(f"{name}: few requests are logged; waiting up to {HANG_SECONDS} s if they hang")
+            time.sleep(LOG_SECONDS)
+            self._check_regularly()
+
+    def _judge_requests(self, name: str, pods: list[Pod], requests: list[Request]) -> None:
+        baseline = self._baselines[name]
+        broken = self._broken_endpoints(name, requests)
+        regression = baseline.regression(requests, without=broken)
+        # An older release refuses the paths that were added since, and may well be slower.
+        if regression == "failed" or (regression and not self._plan.target):
+            what = f"{name}: {canary.REASONS[regression]} than before the release"
+            what += f"\n  now:    {describe(requests)}\n  before: {_describe_before(baseline)}"
+            error = evidence.explain(self._cluster, what, pods, requests)
+            error.what += self._anyway
+            raise error
+        if most_are("failed", requests):
+            self.failing_services.append(name)
+        if users_get_errors(requests):
+            what = (
+                f"{name} had {describe(requests)}. The old code fails too, or the failures have "
+                f"stopped, so the release is kept. To check it: {commands.ops('status')}"
             )
-        if not log.is_complete:
-            return f"{counts}, but not every access log could be read"
-        return health.describe_traffic(counts)
+            paths = evidence.describe_endpoints(self._cluster, requests)
+            pulumi.log.warn("\n  ".join([what, *paths]))
+
+    def _broken_endpoints(self, name: str, requests: list[Request]) -> set[str]:
+        """Return the endpoints whose failures do not count against this release."""
+        # After a migration, an outage of the old pods is no excuse.
+        is_outage = self._plan.affects_the_schema and most_are("failed", requests)
+        if is_outage or not users_get_errors(requests):
+            return set()
+        log = traffic.read(self._cluster, time.monotonic() - filled(self._measured_at))
+        old = traffic.served_by(self._earlier_pods_of(name), log.requests)
+        return self._baselines[name].broken_endpoints(old)
 
     # After a failure
+
+    def wait_for_canaries(self) -> None:
+        """Wait until the other services' canaries have noticed the failure, and are removed."""
+        for finished in self._canaries:
+            finished.wait(rollout.UNRESPONSIVE_SECONDS)
 
     def save_evidence(self, reason: str) -> Path | None:
         """Save the logs and events of the changed workloads to a file, and return its path.
@@ -250,3 +347,18 @@ class Verification:
         with suppress(OpsError, OSError):  # A full disk must not prevent a rollback.
             return evidence.save(self._cluster, self._plan.settings.stack, names, reason)
         return None
+
+
+def _describe(log: traffic.AccessLog) -> str:
+    if not log.is_complete:
+        return f"{describe(log.requests)}, but not every access log could be read"
+    if len(log.requests) < ENOUGH_REQUESTS:
+        return f"too little traffic to judge ({describe(log.requests)})"
+    return describe(log.requests)
+
+
+def _describe_before(baseline: Baseline) -> str:
+    counts = baseline.failures()
+    if counts == Counts.of(baseline.requests):
+        return describe(baseline.requests)
+    return f"{counts.requests:,} requests: {counts.affected:,} failed"

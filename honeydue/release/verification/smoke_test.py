@@ -62,6 +62,16 @@ def _own_routes(service: Service, declared: Services) -> list[Route]:
     ]
 
 
+def extra_checks(declared: Services, name: str, hosts: Collection[str]) -> list[UrlCheck]:
+    """Return one check on one of these hosts for each path in a service's `smokeTest`."""
+    routes = {
+        route.path: route
+        for route in _own_routes(declared[name], declared)
+        if route.path in declared[name].smoke_test and route.host in hosts
+    }
+    return [_check(route, middlewares.applying_to(route, declared)) for route in routes.values()]
+
+
 def public_urls(declared: Services) -> dict[str, list[str]]:
     """Return the URLs that the smoke test checks, keyed by service."""
     by_service: dict[str, list[str]] = {}

@@ -132,6 +132,28 @@ def test_an_outage_and_its_recovery_are_reported_despite_a_standing_warning(
     assert world.after(3)[-1] == ""
 
 
+def test_a_hang_raises_the_alert_within_five_minutes_even_if_no_client_gives_up() -> None:
+    """Cloudflare then closes each request after 100 seconds."""
+
+    def access_log(path: str) -> str:
+        if "/log?" not in path:
+            return World.get(world, path)
+        entries = []
+        for second in range(400):
+            at = world.now - timedelta(seconds=second)
+            status, seconds = (499, 100) if at >= began else (200, 0)
+            entry = {"ServiceAddr": "10.42.0.5:80", "StartUTC": at.isoformat()}
+            if 0 <= second - seconds < 300:
+                entries.append(entry | {"DownstreamStatus": status, "Duration": seconds * 1e9})
+        return "\n".join(map(json.dumps, entries))
+
+    for delay in range(0, 60, 5):
+        world = World()
+        began = START + timedelta(seconds=delay)
+        with mock.patch.object(world, "get", access_log):
+            assert "api: users get errors" in world.after(5)[-1]
+
+
 def test_a_burst_of_errors_and_a_slowly_starting_singleton_raise_no_alert() -> None:
     world = World()
     world.after(1)

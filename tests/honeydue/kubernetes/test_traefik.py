@@ -11,7 +11,8 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
@@ -20,7 +21,7 @@ import httpx
 import pytest
 import yaml
 
-from honeydue import health
+from honeydue.health.requests import read_access_log
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
@@ -38,12 +39,27 @@ pytestmark = pytest.mark.gate
 POD: Final = ("10.42.0.5", 8000)
 HOST: Final = "api.honeydue.test"
 TIMEOUT_SECONDS: Final = 60.0  # generous, for overloaded machines
+OK: Final = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: "
+SCRIPTS: Final[dict[str, tuple[float, str, float]]] = {
+    "ok": (0, f"{OK}text/html\r\n\r\npage", 0),
+    "late": (3, f"{OK}text/html\r\n\r\npage", 0),
+    "hang": (20, "", 0),
+    "half": (0, f"{OK}text/html\r\n\r\npa", 20),
+    "crash": (0, "", 0),
+    "500": (0, f"{OK.replace('200', '500')}text/plain\r\n\r\nInternal Server Error", 0),
+    "401": (0, f"{OK.replace('200', '401')}text/plain\r\n\r\nno", 0),
+    "events": (0, f"{OK}text/event-stream\r\n\r\ndata: 1\n\n", 20),
+    "few-events": (0, f"{OK}text/event-stream\r\n\r\ndata: 1\n\n", 3),
+    "socket": (0, "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhi", 20),
+}
+"""What the pod does at /script/NAME: it waits, responds, waits, and closes the connection."""
 
 
 class Pod(ThreadingHTTPServer):
     """A fake pod that closes idle connections after `idle` seconds (five in Node.js)."""
 
     daemon_threads = True
+    request_queue_size = 128
 
     def __init__(self, idle: float = TIMEOUT_SECONDS) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -59,18 +75,24 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     server: Pod
 
+    def parse_request(self) -> bool:
+        if not super().parse_request():
+            return False
+        self.command = "SCRIPT" if self.path.startswith("/script/") else self.command
+        return True
+
+    def do_SCRIPT(self) -> None:
+        self.close_connection = True
+        is_chunked = "Transfer-Encoding" in self.headers
+        self.rfile.read(1 << 20 if is_chunked else int(self.headers["Content-Length"] or 0))
+        before, response, after = SCRIPTS[self.path.split("/")[2]]
+        time.sleep(before)
+        with suppress(OSError):
+            self.wfile.write(response.encode())
+        time.sleep(after)
+
     def do_GET(self) -> None:
         self._respond()
-
-    def do_PUT(self) -> None:
-        """Read the request body. Simulate a crash at /crash, and return 500 at /error."""
-        self.close_connection = True
-        self.rfile.read(int(self.headers["Content-Length"] or 1 << 20))
-        if self.path == "/error":
-            self.send_response(500)
-            self.send_header("Content-Type", "text/plain")
-            self.end_headers()
-            self.wfile.write(b"Internal Server Error")
 
     def do_POST(self) -> None:
         self.rfile.read(1)
@@ -155,18 +177,29 @@ def soon(met: Callable[[], bool]) -> None:
         time.sleep(0.02)
 
 
-def write_routes(folder: Path) -> None:
-    """Write routes for HOST on both ports."""
+def write_routes(folder: Path, others: dict[str, list[int]]) -> None:
+    """Write routes for HOST on both ports, and for `others`: hosts with their pods' local ports."""
     service = {"loadBalancer": {"servers": [{"url": "http://{}:{}".format(*POD)}]}}
     web = {"rule": f"Host(`{HOST}`)", "service": "api", "entryPoints": ["web"]}
     routers = {"web": web, "secure": {**web, "entryPoints": ["websecure"], "tls": {}}}
-    routes = {"http": {"routers": routers, "services": {"api": service}}}
+    services = {"api": service}
+    for host, ports in others.items():
+        routers[host] = {**web, "rule": f"Host(`{host}`)", "service": host}
+        servers = [{"url": f"http://127.0.0.1:{port}"} for port in ports]
+        services[host] = {"loadBalancer": {"servers": servers}}
+    routes = {"http": {"routers": routers, "services": services}}
     (folder / "routes.yml").write_text(yaml.safe_dump(routes))
 
 
 @contextmanager
 def running(
-    folder: Path, pod: Pod, old: str = "", new: str = "", k3s: str = CARRIED.version
+    folder: Path,
+    pod: Pod,
+    old: str = "",
+    new: str = "",
+    k3s: str = CARRIED.version,
+    *,
+    others: dict[str, list[int]] | None = None,
 ) -> Iterator[Traefik]:
     """Run Traefik, replacing `old` with `new` in its arguments."""
     address, edge = (f"127.36.{os.getpid() % 250}.{last}" for last in (1, 254))
@@ -176,7 +209,7 @@ def running(
     dynamic = folder / "dynamic"
     dynamic.mkdir()
     (dynamic / "config.yml").write_text(dynamic_configuration()["config.yml"])
-    write_routes(dynamic)
+    write_routes(dynamic, others or {})
     template = render(values)[DAEMON_SET]["spec"]["template"]
     wanted = [
         argument.replace(old, new).replace("/etc/traefik/dynamic", str(dynamic))
@@ -237,29 +270,73 @@ def test_traefik_closes_an_idle_connection_before_the_pod_does(
         assert traefik.request("POST", content=b"12").status_code == status
 
 
-def test_application_errors_count_but_aborted_uploads_do_not(
-    tmp_path: Path,
-) -> None:
-    def logged() -> list[health.Request]:
-        lines = (tmp_path / "access.log").read_text().splitlines()
-        return [*health.read_access_log("\n".join(line for line in lines if '"PUT"' in line))]
+GET: Final = "GET {} HTTP/1.1\r\nHost: {}\r\n"
+POST: Final = GET.replace("GET", "POST")
+REQUESTS: Final = {
+    "GET": f"{GET}\r\n",
+    "POST": f"{POST}Content-Length: 2\r\n\r\n12",
+    "upgrade": f"{GET}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+    "upload": f"{POST}Content-Length: 500000\r\n\r\n{'x' * 500_000}",
+    "no body": f"{POST}Content-Length: 100\r\n\r\n",
+    "half a body": f"{POST}Content-Length: 100\r\n\r\n12345",
+    "no chunk": f"{POST}Transfer-Encoding: chunked\r\n\r\n",
+    "one chunk": f"{POST}Transfer-Encoding: chunked\r\n\r\n2\r\n12\r\n",
+    "bad chunk": f"{POST}Transfer-Encoding: chunked\r\n\r\nzz\r\n",
+}
+Case = tuple[str, str, float]
+"""A request, the pod's script or the name of an unreachable pod, and the client's patience."""
 
-    broken = [
-        *("Content-Length: 100\r\n\r\n", "Content-Length: 100\r\n\r\n12345"),
-        *(f"Transfer-Encoding: chunked\r\n\r\n{body}" for body in ("", "2\r\n12\r\n", "zz\r\n")),
-    ] * 8
+
+def classify(folder: Path, traefik: Traefik, cases: list[Case]) -> list[str]:
+    """Send these requests at once, and return what their log lines mean."""
+
+    def send(number: int, case: Case) -> None:
+        request, script, patience = case
+        host = HOST if script in SCRIPTS else script
+        with socket.create_connection(traefik.web, TIMEOUT_SECONDS) as client:
+            client.sendall(REQUESTS[request].format(f"/script/{script}/{number}", host).encode())
+            time.sleep(patience)
+
+    log = folder / "access.log"
+    log.write_text("")
+    with ThreadPoolExecutor(len(cases)) as pool:
+        list(pool.map(send, range(len(cases)), cases))
+    soon(lambda: log.read_text().count("/script/") == len(cases))
+    found = {
+        one.path.rpartition("/")[2]: one.outcome + " stream" * one.is_stream
+        for one in read_access_log(log.read_text())
+    }
+    return [found.get(str(number), "omitted") for number in range(len(cases))]
+
+
+def test_each_response_is_classified_from_what_traefik_logs(tmp_path: Path) -> None:
+    outcomes = {"ok": "ok", "late": "slow", "401": "refused"}
+    outcomes |= dict.fromkeys(("hang", "half", "crash", "500"), "failed")
+    outcomes |= dict.fromkeys(("events", "few-events"), "ok stream")
+    expected: dict[Case, str] = {
+        (method, script, 7): outcomes[script] for method in ("GET", "POST") for script in outcomes
+    }
+    expected |= {("upgrade", "socket", 7): "ok stream", ("upload", "late", 7): "ok stream"}
+    expected |= {(method, "hang", 0.5): "omitted" for method in ("GET", "POST")}
+    # Traefik logs an aborted upload as 499, 500 or 502, depending on what it notices first.
+    aborted = [name for name in REQUESTS if name.endswith(("body", "chunk"))]
+    expected |= {(name, "hang", seconds): "omitted" for name in aborted for seconds in range(2, 8)}
     with running(tmp_path, Pod()) as traefik:
-        for rest in broken:
-            with socket.create_connection(traefik.web, TIMEOUT_SECONDS) as upload:
-                upload.sendall(f"PUT / HTTP/1.1\r\nHost: {HOST}\r\n{rest}".encode())
-                time.sleep(0.02)
-        soon(lambda: len(logged()) == len(broken))
-        assert not any(request.failed for request in logged())
-        for path in ("/crash", "/error"):
-            url = "http://{}:{}".format(*traefik.web) + path
-            httpx.put(url, headers={"Host": HOST}, content=b"12", trust_env=False)
-        soon(lambda: len(logged()) == len(broken) + 2)
-        assert sum(request.failed for request in logged()) == 2
+        found = classify(tmp_path, traefik, [*expected])
+    assert dict(zip(expected, found, strict=True)) == expected
+
+
+def test_requests_to_an_unreachable_pod_fail_although_their_body_is_unread(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        silent = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+        stack.enter_context(socket.create_connection(silent.getsockname()))  # fills the backlog
+        pods = {"silent": [silent.getsockname()[1]], "refusing": [1]}
+        timeout = "idleConnTimeout=4s", "dialTimeout=1s"
+        traefik = stack.enter_context(running(tmp_path, Pod(), *timeout, others=pods))
+        cases: list[Case] = [("GET", "silent", 5), ("POST", "silent", 5), ("GET", "refusing", 5)]
+        assert classify(tmp_path, traefik, cases) == ["failed"] * 3
+        # On a busy machine, a refusal can take as long as an aborted upload.
+        soon(lambda: classify(tmp_path, traefik, [("POST", "refusing", 0.2)]) == ["failed"])
 
 
 @pytest.mark.parametrize(("k3s", "has_paths"), [(CARRIED.version, True), ("v1.34.6+k3s1", False)])

@@ -12,6 +12,7 @@ from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.store import read_history
+from honeydue.release.verification.observation import Verification
 from tests.support import sample
 from tests.support.program import nothing, rerun, run
 from tests.support.provider_outputs import vendor
@@ -26,7 +27,7 @@ MIGRATES: Final = with_service("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
 ORDER: Final = [
     *("release", "backup", "revision-prepared", "api-pre-deploy"),
-    *("workloads-api", "canary", "api is ready"),
+    *("workloads-api", "canary of api", "api is ready"),
     *("room for worker", "workloads-worker", "worker is ready"),
     *("smoke test", "observation", "revision-finished", "retirement", "pruning"),
 ]
@@ -75,6 +76,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     )
     assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
     assert not history.unfinished
+    assert "canary of admin" in steps.done
     assert "all pods at once" not in steps.done, "only a rollback may"
 
 
@@ -83,7 +85,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     [
         "backup",
         "api-pre-deploy",
-        "canary",
+        "canary of api",
         "api is ready",
         "worker is ready",
         "smoke test",
@@ -133,6 +135,22 @@ def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Ch
         if new.inputs["spec"]["template"] != before.named(new.name).inputs["spec"]["template"]
     }
     assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
+
+
+def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_0(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    class StillFailing(Steps):
+        def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
+            def finish(verification: Verification, _: object) -> str:
+                verification.failing_services.append("api")
+                return ""
+
+            super().install(monkeypatch)
+            monkeypatch.setattr(Verification, "finish", finish)
+
+    with pytest.raises(OpsError, match=r"revision 2 .* is deployed, but most requests to api fail"):
+        release(monkeypatch, StillFailing())
 
 
 def test_a_password_comes_before_its_route_which_keeps_its_name(

@@ -11,13 +11,14 @@ from honeydue.config import messages, operation, sides
 from honeydue.config.operation import Deploy
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.health import Counts
+from honeydue.health.requests import Counts
 from honeydue.release.begin import announce
 from honeydue.release.drift import Drift
 from honeydue.release.history import KEPT, Origin
 from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.summary import summarize
+from honeydue.release.planning.summary import render, summarize
 from tests.support.releases import (
     FIRST,
     PASSWORD,
@@ -223,29 +224,31 @@ def test_scaling_that_the_settings_adopt_is_not_dangerous() -> None:
 def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
     production = after({}, {"release": "bbbbbbb"})
     plan = production.plan(edited(FIRST, {"release": "ccccccc"}))
-    assert (plan.canary, plan.verify_seconds) == ("api", 60)
+    assert (plan.canaries, plan.verify_seconds) == (["api", "admin"], 60)
     switch = production.plan(edited(FIRST, {"environment.POSTGRES_DB": "restored"}))
     for observed in (Production().plan(FIRST), switch, production.plan_rollback()):
-        assert (observed.canary, observed.verify_seconds) == (None, 60)
+        assert (observed.canaries, observed.verify_seconds) == ([], 60)
     turned_off = production.plan(edited(FIRST, {"verifySeconds": "0"}))
     others = [
         replace(plan, operation=one) for one in (Deploy(no_verify=True), Deploy(action="rebuild"))
     ]
     for skipped in (*others, turned_off):
-        assert (skipped.canary, skipped.verify_seconds) == (None, 0)
+        assert (skipped.canaries, skipped.verify_seconds) == ([], 0)
 
 
 def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
-    healthy, broken = {"api": Counts(0, 100)}, {"api": Counts(50, 100)}
+    healthy = Counts(0, 100)
     bad = edited(FIRST, {"release": "badbad0"})
     failed = after({}).run(after({}).plan(bad), "fails halfway")
-    production = Production(failed.history.with_results(baseline=healthy))
-    assert production.plan(bad).baseline(broken) == healthy
-    assert production.plan_rollback().baseline(broken) == healthy, "its migration is still applied"
+    production = Production(failed.history.with_results(baseline={"api": healthy}))
+    assert production.plan(bad).earlier_baseline("api") == healthy
+    assert production.plan_rollback().earlier_baseline("api") == healthy, (
+        "its migration is still applied"
+    )
     assert production.plan_rollback().affects_the_schema
     without_migration = Production(production.history.with_results(migrations=()))
-    assert without_migration.plan(bad).baseline(broken) == healthy
-    assert without_migration.plan_rollback().baseline(broken) == broken
+    assert without_migration.plan(bad).earlier_baseline("api") == healthy
+    assert without_migration.plan_rollback().earlier_baseline("api") is None
     assert not without_migration.plan_rollback().affects_the_schema
 
 
@@ -262,12 +265,32 @@ def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
     assert production.plan_rollback().release.commit == "bbbbbbb"
 
 
-@pytest.mark.parametrize(
-    "edit", [{"primary": False}, {"replicas": 0}, {"replicas": 1, "singleton": True}]
-)
-def test_only_a_primary_with_a_rolling_update_has_a_canary(edit: dict[str, Any]) -> None:
+@pytest.mark.parametrize("edit", [{"replicas": 0}, {"replicas": 1, "singleton": True}])
+def test_only_a_public_service_with_a_rolling_update_has_a_canary(edit: dict[str, Any]) -> None:
     edits = {f"services.api.{field}": value for field, value in edit.items()}
-    assert after({}).plan(edited(FIRST, edits)).canary is None
+    assert after({}).plan(edited(FIRST, edits)).canaries == ["admin"]
+
+
+def test_an_update_of_this_repository_that_replaces_pods_is_a_deploy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    production = after({"release": "bbbbbbb"}, {})
+    monkeypatch.setattr("honeydue.application.pods.REDIS_IMAGE", "redis:9@sha256:0")
+    plan = production.plan(FIRST)
+    assert plan.restarts == plan.rerendered == ["api", "worker"]
+    assert "A rollback cannot undo that" in render(summarize(plan))
+    assert not plan.migrations
+
+    failed = production.run(plan, "fails")
+    assert "api" in failed.plan(FIRST).canaries, "a retry is verified too"
+    assert "revert it with git" in next_steps(Situation("prod", failed.history))[1].steps[0].purpose
+
+    production = production.run(plan)
+    assert production.history.revisions[-1].action == "deploy"
+    assert not production.plan(FIRST).has_revision
+    rollback = production.plan_rollback()
+    assert (rollback.release.commit, rollback.rerendered) == ("bbbbbbb", [])
+    assert "api, worker will keep what revision 3" in render(summarize(rollback))
 
 
 def test_a_deleted_route_is_a_manual_change_unless_a_failed_deploy_removed_it() -> None:

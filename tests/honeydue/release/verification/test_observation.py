@@ -3,25 +3,33 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod, Secret
 
 from honeydue.clients.traffic import AccessLog
 from honeydue.clients.waiting import no_report
 from honeydue.errors import OpsError
-from honeydue.health import Request
+from honeydue.health.requests import Counts, Outcome, Request
 from honeydue.kubernetes.manifests import encoded, labels
+from honeydue.release.planning.plan import Plan
 from honeydue.release.verification.observation import Verification
 from tests.support.fake_cluster import typed
-from tests.support.releases import FIRST, after, edited
+from tests.support.releases import FIRST, Production, after, edited
+
+Response = tuple[Outcome, float, str]
+"""The outcome, the seconds and the path."""
+FAILED: Response = ("failed", 0, "/planted-secret")
 
 
 @dataclass
@@ -31,7 +39,10 @@ class World:
     now: float = 1
     image: str = "new"
     is_ready: bool = True
-    is_failing: bool = False
+    before: list[Response] = field(default_factory=lambda: [("ok", 0, "/planted-secret")])
+    later: list[Response] = field(default_factory=list)
+    """The responses, in turn, after the first `change` seconds. Three requests arrive a second."""
+    change: float = 30
     has_a_log: bool = True
     container: dict[str, Any] = field(default_factory=lambda: {"state": {"running": {}}})
     after_half_a_minute: dict[str, Any] = field(default_factory=dict)
@@ -68,39 +79,50 @@ class World:
     def log(self, *_: object, **__: object) -> str:
         return "2026-12-30T03:00:00Z cannot log in with planted-secret"
 
-    def access_log(self, *_: object) -> AccessLog:
-        request = Request(
-            datetime.now(UTC), "10.42.0.1", 0, self.is_failing, path="/planted-secret"
-        )
-        return AccessLog([request] * 50 * self.has_a_log, self.has_a_log)
+    def clock(self, _: object) -> datetime:
+        return datetime(2026, 12, 1, tzinfo=UTC) + timedelta(seconds=self.now)
+
+    def _requests(self, seconds: float) -> Iterator[Request]:
+        for number in range(-180, int(3 * self.now)):
+            responses = self.later if self.later and number / 3 > self.change else self.before
+            outcome, duration, path = responses[number % len(responses)]
+            if self.now - seconds <= number / 3 + duration <= self.now:
+                at = self.clock(UTC) + timedelta(seconds=number / 3 - self.now)
+                yield Request(at, "10.42.0.1", duration, outcome, path=path)
+
+    def access_log(self, _: object, seconds: float) -> AccessLog:
+        requests = [*self._requests(seconds)] * self.has_a_log
+        return AccessLog(requests, self.has_a_log, self.has_a_log)
 
 
-Start = Callable[[World], Verification]
+Start = Callable[..., Verification]
+MIGRATION = edited(FIRST, {"release": "bbbbbbb"})
+SETTING = edited(FIRST, {"environment.EMAIL_PORT": "2525"})
 
 
 @pytest.fixture
 def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Start:
-    def started(world: Any) -> Verification:
+    def started(world: Any, plan: Plan | None = None) -> Verification:
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
         monkeypatch.setattr("honeydue.release.verification.observation.time", world)
         monkeypatch.setattr("honeydue.clients.traffic.read", world.access_log)
         monkeypatch.setattr("honeydue.application.rollout.wait", mock.Mock())
-        verification = Verification(world, after({}).plan(edited(FIRST, {"release": "bbbbbbb"})))
+        clock = mock.Mock(now=world.clock)
+        monkeypatch.setattr("honeydue.release.verification.observation.datetime", clock)
+        verification = Verification(world, plan or after({}).plan(MIGRATION))
         verification.start(no_report)
+        verification.measure_baseline()
         return verification
 
     return started
 
 
-@pytest.mark.parametrize(
-    ("has_a_log", "result"), [(True, "0 errors in 50 requests"), (False, "not every access log")]
-)
-def test_services_are_observed_concurrently(start: Start, has_a_log: bool, result: str) -> None:
-    verification = start(world := World(has_a_log=has_a_log))
+def test_services_are_observed_concurrently(start: Start) -> None:
+    verification = start(world := World())
     for name in ("api", "worker"):
         verification.roll_out(name, no_report)
     api, worker, _ = verification.finish(no_report).split("; ")
-    assert result in api
+    assert api.endswith("api: 180 requests: 0 failed, 0 slow")
     assert (worker, world.now) == ("worker: no restarts", 61)
 
 
@@ -109,7 +131,9 @@ def test_services_are_observed_concurrently(start: Start, has_a_log: bool, resul
     [
         ({"container": {"state": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}}, "OOM"),
         ({"is_ready": False}, "no longer ready"),
-        ({"is_failing": True}, "errors have risen to 50 errors in 50 requests"),
+        ({"later": [FAILED]}, "180 requests: 92 failed"),
+        ({"later": [("failed", 100, "/planted-secret")]}, "more requests fail"),
+        ({"has_a_log": False}, "could not be verified"),
         ({"image": "restored by kubectl rollout undo"}, "changed manually"),
     ],
 )
@@ -128,5 +152,51 @@ def test_a_fault_fails_the_release_and_no_secret_is_shown_or_saved(
 
 
 def test_a_migration_is_observed_on_services_that_keep_their_pods(start: Start) -> None:
-    with pytest.raises(OpsError, match="api: errors have risen"):
-        start(World(after_half_a_minute={"is_failing": True})).finish(no_report)
+    with pytest.raises(OpsError, match="api: more requests fail"):
+        start(World(later=[FAILED])).finish(no_report)
+
+
+def test_a_path_that_the_old_code_fails_too_is_only_a_warning(start: Start) -> None:
+    world = World()
+    world.later = [*world.before * 2, ("failed", 0, "/export")]
+    verification = start(world)
+    with mock.patch("pulumi.log.warn") as warn:
+        verification.finish(no_report)
+    assert "failed: GET /export" in warn.call_args.args[0]
+    assert not verification.failing_services
+
+
+PATHS = st.sampled_from(["/a", "/b", "/c"])
+RESPONSES = st.tuples(st.sampled_from(["ok", "failed", "refused"]), st.just(0), PATHS)
+FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
+
+
+@settings(
+    max_examples=40,
+    deadline=None,
+    derandomize=True,
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
+@given(
+    world=st.builds(
+        World,
+        before=st.lists(RESPONSES, min_size=1, max_size=4),
+        later=st.tuples(FAILURES, FAILURES, FAILURES, RESPONSES).map(list),
+        change=st.integers(1, 40),
+    ),
+    stored=st.none() | st.builds(Counts, st.integers(0, 100), st.just(100)),
+    migrates=st.booleans(),
+)
+def test_invariant_11_no_deploy_passes_while_most_requests_fail(
+    start: Start, world: World, stored: Counts | None, migrates: bool
+) -> None:
+    """No earlier traffic, stored baseline, choice of paths or patience of clients excuses that."""
+    production = after({})
+    if stored:
+        failed = production.run(production.plan(MIGRATION), "fails halfway").history
+        production = Production(failed.with_results(baseline={"api": stored}))
+    verification = start(world, production.plan(MIGRATION if migrates else SETTING))
+    verification.roll_out("api", no_report)
+    with suppress(OpsError):
+        verification.finish(no_report)
+        assert verification.failing_services == ["api"]

@@ -1,0 +1,41 @@
+"""What several log lines mean together. kubernetes/test_traefik.py classifies single lines."""
+
+from __future__ import annotations
+
+import json
+
+from honeydue.clients.traffic import percentile
+from honeydue.health import requests
+from honeydue.health.requests import Request
+
+
+def logged(status: int, path: str, seconds: float = 0.05, minute: int = 2) -> list[Request]:
+    entry = {"StartUTC": f"2026-12-01T03:0{minute}:00Z", "ServiceAddr": "pod:80"}
+    fields = {"DownstreamStatus": status, "Duration": seconds * 1e9, "RequestPath": path}
+    return [*requests.read_access_log(f"not a request\n{json.dumps(entry | fields)}")]
+
+
+def classified(log: list[Request]) -> list[Request]:
+    return requests.with_long_polls(log, requests.long_polls(log))
+
+
+def test_a_pod_is_not_blamed_for_its_predecessor_and_no_query_is_kept() -> None:
+    pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "pod"}}
+    log = logged(500, "/old", minute=0) + logged(500, "/a?token=secret")
+    assert [one.endpoint for one in requests.served_by([pod], log)] == ["GET /a"]
+
+
+def test_long_polls_raise_no_alert_and_do_not_distort_the_percentile() -> None:
+    log = classified((logged(200, "/") + logged(204, "/poll", 25) + logged(499, "/poll", 12)) * 10)
+    assert requests.describe(log) == "20 requests: 0 failed, 0 slow"
+    assert percentile(log, 0.95) == "50 ms"
+    assert requests.users_get_errors(classified(log + logged(500, "/poll") * 5))
+
+
+def test_a_hanging_or_crawling_service_is_not_taken_for_long_polls() -> None:
+    hanging = logged(499, "/a", 30) * 9 + logged(200, "/a", 25)
+    crawling = [
+        one for path in ("/a", "/b") for one in logged(499, path, 9) + logged(200, path, 25)
+    ]
+    for log in (hanging, crawling * 5):
+        assert requests.users_get_errors(classified(log + logged(200, "/health") * 5))

@@ -1,0 +1,40 @@
+"""Which evidence lets a canary pass its `smokeTest` paths. tests/e2e sends real requests."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+
+import pytest
+
+from honeydue.clients.urls import UrlCheck
+from honeydue.health.comparison import Baseline, Trial
+from honeydue.health.requests import Request
+from honeydue.release.verification.canary_probe import CanaryProbe
+
+NOW: Final = datetime.now(UTC)
+OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
+
+
+@pytest.mark.parametrize(
+    ("new", "old", "result"),
+    [
+        ([OK], [], "served"),
+        ([], [OK] * 90, "rejected"),
+        ([replace(OK, outcome="refused")] * 30, [], "rejected"),
+        ([], [OK], "unchecked"),
+    ],
+    ids=["it works", "it hangs", "it returns 404", "Cloudflare caches it"],
+)
+def test_only_the_canarys_own_response_counts(
+    monkeypatch: pytest.MonkeyPatch, new: list[Request], old: list[Request], result: str
+) -> None:
+    monkeypatch.setattr(CanaryProbe, "_send", lambda *_: None)
+    probe = CanaryProbe([UrlCheck("api", "https://api.honeydue.test/café?page=1")])
+    trial = Trial(baseline=Baseline(NOW), since=NOW, share=1 / 4, new=new, old=old)
+    assert not probe.step(trial)
+    assert bool(probe.pending) == (result != "served")
+    rejected = probe.step(replace(trial, seconds=31))
+    results = {"rejected": rejected, "served": probe.served, "unchecked": probe.unchecked}
+    assert [*filter(results.get, results)] == [result]
