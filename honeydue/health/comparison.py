@@ -39,7 +39,8 @@ OVERTIME_SECONDS: Final = 30
 """How long past `honeydue:verifySeconds` a canary may run while its result is unclear."""
 HANG_SECONDS: Final = 135
 """By then Cloudflare has given up on a hanging request, so it is in the access log."""
-_PULSE_SECONDS: Final = 15
+_WINDOWS: Final = (15, 60)
+"""The seconds over which traffic is compared: for a busy service, and for a quiet one."""
 _ASSETS: Final = (".js", ".mjs", ".css", ".map")
 
 Regression = Outcome | Literal["missing"]
@@ -146,12 +147,18 @@ class Baseline:
         A request is logged only when it ends, so either the users have left or they are waiting.
         `requests` cover the last `seconds`.
         """
-        before = ended_within(_PULSE_SECONDS, self.logged, self.at)
-        is_steady = len({one.ended.second for one in before}) > _PULSE_SECONDS / 2
-        seconds = min(seconds, _PULSE_SECONDS)
-        expected = len(before) * seconds / _PULSE_SECONDS
-        answered = sum(one.outcome != "failed" for one in ended_within(seconds, requests, now))
-        return is_steady and answered < expected / 2 and not most_are("failed", requests)
+        answered = [one for one in requests if one.outcome != "failed"]
+        spans = {window: min(seconds, window) for window in _WINDOWS}
+        return not most_are("failed", requests) and any(
+            len(ended_within(span, answered, now)) < self._steady_rate(window) * span / 2
+            for window, span in spans.items()
+        )
+
+    def _steady_rate(self, window: int) -> float:
+        """Return the requests a second, or 0 unless they span most of the window and its end."""
+        requests = ended_within(window, self.logged, self.at)
+        parts = {(self.at - one.ended).total_seconds() * 15 // window for one in requests}
+        return len(requests) / window if len(parts) > 7 and min(parts) < 3 else 0
 
     def regression(
         self, requests: Collection[Request], without: Collection[str] = ()
@@ -164,6 +171,8 @@ class Baseline:
         requests = [one for one in requests if one.endpoint not in without]
         if _failures_have_risen(requests, self.failures(without)):
             return "failed"
+        if self.earlier is not None:  # The baseline may show this very release.
+            return _new_majority(requests, [])
         worked = {one.endpoint for one in self.requests if one.outcome == "ok"}
         return _new_majority(
             [one for one in requests if one.endpoint in worked],
@@ -171,11 +180,16 @@ class Baseline:
         )
 
 
+def _or_presumed_good(before: Counts, requests: int) -> Counts:
+    """A service that was quiet, or did not exist, is presumed to have worked."""
+    is_known = before.affected or before.requests >= ENOUGH_REQUESTS
+    return before if is_known else Counts(0, max(requests, ENOUGH_REQUESTS))
+
+
 def _failures_have_risen(requests: Collection[Request], before: Counts) -> bool:
     if most_are("failed", requests) and before.rate < 0.25:
         return True
-    if not before.affected:  # A service that was quiet, or did not exist, is presumed to work.
-        before = Counts(0, max(before.requests, ENOUGH_REQUESTS))
+    before = _or_presumed_good(before, len(requests))
     if not (users_get_errors(requests) and is_worse(Counts.of(requests), before)):
         return False
     in_order, split = _latest(requests, len(requests)), len(requests) * 2 // 3
@@ -190,7 +204,9 @@ def _new_majority(requests: Collection[Request], before: Collection[Request]) ->
     for outcome in outcomes:
         counts = Counts.of(requests, outcome)
         is_majority = counts.rate > 0.5 and most_are(outcome, requests)
-        if is_majority and is_worse(counts, Counts.of(before, outcome)):
+        if is_majority and is_worse(
+            counts, _or_presumed_good(Counts.of(before, outcome), len(requests))
+        ):
             return outcome
     return None
 

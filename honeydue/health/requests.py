@@ -166,13 +166,15 @@ def long_polls(requests: Collection[Request]) -> set[str]:
     """Return the endpoints of one service that appear to hold their requests on purpose.
 
     A single log line cannot show that. An endpoint qualifies if a quarter of its requests succeed
-    after LONG_POLL_SECONDS or more. If most endpoints do, the service is slow, and none qualifies.
+    after LONG_POLL_SECONDS or more, and at most half are cancelled. If most endpoints qualify, the
+    service is slow, and none does.
     """
     totals = Counter(one.endpoint for one in requests)
     held = Counter(
         one.endpoint for one in requests if one.has_succeeded and one.seconds >= LONG_POLL_SECONDS
     )
-    found = {endpoint for endpoint, count in held.items() if 4 * count >= totals[endpoint]}
+    cancelled = Counter(one.endpoint for one in requests if one.was_cancelled)
+    found = {name for name in held if 2 * cancelled[name] <= totals[name] <= 4 * held[name]}
     return found if 2 * len(found) <= len(totals) else set()
 
 

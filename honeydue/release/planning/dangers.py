@@ -44,7 +44,24 @@ def dangers(plan: Plan) -> list[Danger]:
     found += _removed_safeguards(plan)
     if plan.target:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
+        found += _failed_updates(plan)
     return [*dict.fromkeys(found)]
+
+
+def _failed_updates(plan: Plan) -> Iterator[Danger]:
+    """A restore has no canary, so it would give every pod the template that one has rejected."""
+    for failed in plan.history.failures.values():
+        if failed.failed_service in {*failed.rerendered} & {*plan.rerendered}:
+            yield Danger(
+                f"{failed.failed_service} will get the update of this repository with which it "
+                f"failed in revision {failed.number}",
+                reverting_the_update(),
+            )
+
+
+def reverting_the_update() -> Step:
+    purpose = "if the update of this repository is the cause, revert it with git, then"
+    return Step(purpose, commands.ops("deploy --settings-only"))
 
 
 def _stale_file(plan: Plan) -> Iterator[Danger]:

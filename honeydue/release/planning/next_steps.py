@@ -31,7 +31,7 @@ from honeydue.release.drift import WORKLOADS, Drift
 from honeydue.release.history import History, Origin, Revision
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
-from honeydue.release.planning.dangers import Danger, dangers
+from honeydue.release.planning.dangers import Danger, dangers, reverting_the_update
 from honeydue.release.planning.plan import Plan
 from honeydue.release.release import Release
 
@@ -352,8 +352,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     target = history.revision(failed.rollback_to or history.targets[-1].number)
     migrations = restore.later_schema_changes(history, target.number, target.database)
     if failed.rerendered:
-        purpose = "if an update of this repository is the cause, revert it with git, then"
-        yield Step(purpose, commands.ops("deploy --settings-only"))
+        yield reverting_the_update()
     yield Step("to fix the code, commit the fix, then", commands.ops("deploy"))
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", commands.ops("deploy --settings-only"))

@@ -125,11 +125,15 @@ class Verification:
     @property
     def _anyway(self) -> str:
         """The line of an error that says how to deploy a release whose requests look worse."""
-        if not isinstance(deploy := self._plan.operation, Deploy):
-            return ""
-        up = f"{operation.NO_VERIFY}=1 {commands.pulumi('up')}"
-        command = f"{deploy.command} --no-verify" if deploy.command else up
-        return f"\n  If you expect this, deploy without verification: {command}"
+        wanted = self._plan.operation
+        if not isinstance(wanted, Deploy):
+            command = commands.ops(f"rollback {wanted.revision} --no-verify")
+            command += " --code-only" * self._plan.code_only
+        elif wanted.command:
+            command = f"{wanted.command} --no-verify"
+        else:
+            command = f"{operation.NO_VERIFY}=1 {commands.pulumi('up')}"
+        return f"\n  If you expect this, skip the verification: {command}"
 
     # During the rollouts
 

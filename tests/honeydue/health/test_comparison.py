@@ -207,3 +207,14 @@ def test_a_canary_is_not_blamed_for_the_requests_that_it_gets(
 ) -> None:
     trial = Trial(baseline=Baseline(START), since=START, seconds=60, share=1 / 4)
     assert replace(trial, new=new, old=old + requests(60, "ok")).verdict(60) == "promote"
+
+
+def test_a_missing_or_tainted_baseline_excuses_nothing() -> None:
+    assert Baseline(START).regression((requests(4, "ok") + requests(1, "failed")) * 50) == "failed"
+    refused = requests(50, "refused")
+    assert Baseline(START, refused, earlier=Counts(0, 50)).regression(refused) == "refused"
+
+
+def test_traffic_that_came_in_bursts_is_missed_too() -> None:
+    bursts = [one for second in range(-60, 0, 5) for one in requests(5, "ok", second=second)]
+    assert Baseline(START, bursts).has_dried_up([], START + timedelta(seconds=60), 60)

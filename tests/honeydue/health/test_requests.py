@@ -33,7 +33,7 @@ def test_long_polls_raise_no_alert_and_do_not_distort_the_percentile() -> None:
 
 
 def test_a_hanging_or_crawling_service_is_not_taken_for_long_polls() -> None:
-    hanging = logged(499, "/a", 30) * 9 + logged(200, "/a", 25)
+    hanging = logged(499, "/a", 30) * 7 + logged(200, "/a", 25) * 3
     crawling = [
         one for path in ("/a", "/b") for one in logged(499, path, 9) + logged(200, path, 25)
     ]
