@@ -1,6 +1,6 @@
 """The Kubernetes objects that K3s creates itself: Nodes and bundled add-ons such as CoreDNS.
 
-All functions except `install_packaged` are pure.
+Only the functions that take an `Api` have effects.
 """
 
 import re
@@ -102,6 +102,7 @@ def _voter_condition() -> Object:
 # --- packaged components ---------------------------------------------------------------------
 
 _DEPLOYMENTS: Final = "/apis/apps/v1/namespaces/kube-system/deployments"
+_DNS_SERVICE: Final = "/api/v1/namespaces/kube-system/services/kube-dns"
 LAST_PACKAGED: Final = f"{_DEPLOYMENTS}/coredns"
 """The last object that `install_packaged` creates. If it exists, installation is complete."""
 
@@ -111,6 +112,12 @@ def install_packaged(api: Api) -> None:
     api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", _helm_chart_config())
     api.create("/api/v1/namespaces/kube-system/services", _dns_service())
     api.create(_DEPLOYMENTS, _coredns())
+
+
+def reapply_packaged(api: Api) -> None:
+    """Reset the fields that CoreDNS's manifest sets, as K3s does whenever a manager starts."""
+    api.call("PATCH", _DNS_SERVICE, _dns_service(), "application/merge-patch+json")
+    api.patch(LAST_PACKAGED, _coredns())
 
 
 def _helm_chart_config() -> Object:
@@ -160,6 +167,7 @@ def _coredns() -> Object:
         "metadata": {"name": "coredns", "namespace": "kube-system", "labels": labels},
         "spec": {
             "selector": {"matchLabels": labels},
+            "strategy": {"rollingUpdate": {"maxUnavailable": 1}},
             "template": {
                 "metadata": {"labels": labels},
                 "spec": {"containers": [container], "topologySpreadConstraints": [spread]},
