@@ -21,7 +21,7 @@ from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.environment import STACK, environment
 from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.failures import KINDS, STATUSES
-from rehearsal.lose import lose
+from rehearsal.lose import lose, silence
 from rehearsal.terminal import waiting
 from rehearsal.tools import system
 from rehearsal.tools.cache import make
@@ -147,6 +147,23 @@ def lose_command(
     if what == "server" and not name:
         raise RehearsalError("specify a server: python -m rehearsal lose server honeydue-2")
     print(lose(Home.current(), what, name))
+
+
+Manager = Annotated[str, typer.Argument(help="The name of a manager, such as honeydue-2.")]
+
+
+@app.command()
+def cut_off(node: Manager) -> None:
+    """Make a node silent by dropping its packets. Requires IMAGES=1."""
+    silence(Home.current(), node, is_silent=True)
+    print(f"{node} is cut off. To bring it back: python -m rehearsal reconnect {node}")
+
+
+@app.command()
+def reconnect(node: Manager) -> None:
+    """Bring back a node that was cut off."""
+    silence(Home.current(), node, is_silent=False)
+    print(f"{node} is connected")
 
 
 @app.command()

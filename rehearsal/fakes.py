@@ -67,6 +67,7 @@ def serve(home: Home) -> None:
         zones = {zone_id: read(home).get("zone", domain) for zone_id, domain in ZONES.items()}
         cloudflare = FakeCloudflare(home.clouds / "cloudflare.json", None, zones)
         _declare_registry(hetzner, forge)
+        _declare_silence(hetzner, cluster)
         for app, port in ((hetzner.wsgi_app, at.hcloud), (cloudflare.wsgi_app, at.cloudflare)):
             running.callback(Listener(app, port=port).start().stop)
         host, _, port_of_images = at.images.partition(":")
@@ -131,6 +132,17 @@ def _declare_registry(hetzner: FakeHetzner, forge: Forge) -> None:
         # Deferred, because starting can take minutes and would block all other requests.
         call.after(lambda: reply.set_data(json.dumps(_started(forge))))
         return reply
+
+
+def _declare_silence(hetzner: FakeHetzner, cluster: LocalDatacenter) -> None:
+    def silence(call: Call, name: str) -> Reply:
+        managers = {node.machine.name: node for node in cluster.nodes() if node.layout}
+        if name in managers:
+            managers[name].silence(is_silent=call.method == "PUT")
+        return Reply({"managers": sorted(managers)})
+
+    for method in ("PUT", "DELETE"):
+        hetzner.app.operator(method, "/silent/<name>")(silence)
 
 
 def _declare_old(hetzner: FakeHetzner, old: OldProduction, server: database.Postgres) -> None:

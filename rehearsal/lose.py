@@ -2,6 +2,7 @@
 
 import shutil
 
+from rehearsal import images
 from rehearsal.home import Home, RehearsalError
 from rehearsal.serve import control, place, serving
 
@@ -59,3 +60,17 @@ def lose_servers(home: Home, name: str | None) -> list[str]:
     for server in lost:
         control(hetzner, "DELETE", f"/servers/{server}")
     return lost
+
+
+def silence(home: Home, name: str, *, is_silent: bool) -> None:
+    """Drop all packets of a manager, or stop dropping them. Raises RehearsalError."""
+    if not images.is_on(home):
+        raise RehearsalError(
+            "only real containers have packets to drop\n  fix: make reset && make rehearse IMAGES=1"
+        )
+    method = "PUT" if is_silent else "DELETE"
+    managers = control(place(home).hcloud, method, f"/silent/{name}")["managers"]
+    if name not in managers:
+        raise RehearsalError(
+            f"{name} is not a running manager\n  fix: choose one of {', '.join(managers)}"
+        )

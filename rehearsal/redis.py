@@ -67,8 +67,9 @@ class RedisPods:
     def _start(self, container: Container, kubelets: Kubelets) -> Program:
         address = self._address(kubelets, container.address)
         binding = f"--bind {address} --bind-source-addr {address}"
+        is_scripted = container.command[-1:] in (["start"], ["standby"])
         # The `-` that makes Redis read configuration from stdin must remain the last argument.
-        words = f'"$1" {binding} -' if container.command[-1:] == ["start"] else f'"$@" {binding}'
+        words = f'"$1" {binding} -' if is_scripted else f'"$@" {binding}'
         scripts = {
             "redis-server": f"{_real('redis-server')} {words}",
             "redis-cli": f'{_real("redis-cli")} -h {address} "$@"',

@@ -72,6 +72,7 @@ class K3sNode:
 
         None on agent nodes, and until the node has validated its K3s configuration.
         """
+        self._is_silent = False
         self._logs = logs
         self._around = around
         self._logged: set[str] = set()
@@ -97,14 +98,26 @@ class K3sNode:
         self.request_stop()
         self._thread.join()
 
+    def silence(self, *, is_silent: bool) -> None:
+        """Cut a manager with real containers off from everything else, or reconnect it.
+
+        Its containers keep running, and their packets are dropped. The control plane and Traefik
+        listen on this machine's loopback, so they are frozen instead.
+        """
+        if self._kubelet and is_silent != self._is_silent:
+            self._is_silent = is_silent
+            self._kubelet.silence(is_silent=is_silent)
+            for process in self._processes:
+                process.freeze(is_frozen=is_silent)
+
     @property
     def address(self) -> str:
         """The address that the node listens on, or "" if it has no public address."""
         return self.machine.public_ipv4 or ""
 
     def runs(self) -> bool:
-        """Return whether the node has finished booting."""
-        return self._kubelet is not None
+        """Return whether the node has finished booting, and is not cut off."""
+        return self._kubelet is not None and not self._is_silent
 
     def has_etcd_data(self) -> bool:
         return self.disk.path(f"{ETCD_DATA}/member").is_dir()
@@ -116,7 +129,7 @@ class K3sNode:
 
     def is_responding(self) -> bool:
         api = self.api()
-        return api is not None and api.ready()
+        return api is not None and not self._is_silent and api.ready()
 
     def etcd(self, address: str = "") -> Etcd:
         return Etcd(address or self.address, ETCD_PORT, self._tls["etcd"])
@@ -374,6 +387,8 @@ class K3sNode:
         assert api
         if not agent and api.get(objects.LAST_PACKAGED) is None:
             objects.install_packaged(api)
+        elif not agent:
+            objects.reapply_packaged(api)
         api.create("/api/v1/nodes", objects.node(config, agent=agent))
         version = self.k3s_version()
         status = objects.node_status(self.machine, config, version, agent=agent)
@@ -440,6 +455,7 @@ class K3sNode:
 
     def _stop_processes(self) -> None:
         """Stop the pods, then the control plane, and finally etcd, which the others write to."""
+        self.silence(is_silent=False)
         if self._kubelet:
             self._kubelet.stop()
             self._kubelet = None

@@ -89,6 +89,9 @@ class Supervised:
         self._send(signal.SIGKILL)
         self._thread.join()
 
+    def freeze(self, *, is_frozen: bool) -> None:
+        self._send(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
     def _send(self, number: signal.Signals) -> None:
         """Send a signal to the whole process group."""
         with self._lock, contextlib.suppress(ProcessLookupError):

@@ -1,7 +1,6 @@
 """Data that simulated kubelets share: pod IPs, and local processes that replace containers."""
 
 import re
-import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
@@ -77,16 +76,6 @@ class Kubelets:
         """Return the local address of a pod's port, or None if no process serves it."""
         pod = self.pods.get(address)
         return pod.ports.get(port) if pod else None
-
-    def connect(self, node: str, address: str, port: int) -> socket.socket | None:
-        """Open a TCP connection to the pod at `address` and `port`, or return None if unroutable.
-
-        `node` is the private IP of the node that the connection comes from.
-        """
-        if at := self.at(address, port):
-            return socket.create_connection(at)
-        network = self.router.nodes.get(node)
-        return network.connect(address, port) if network else None
 
 
 def image_name(image: str) -> str:

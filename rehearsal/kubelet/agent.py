@@ -85,6 +85,12 @@ class Kubelet:
         if self._watching:
             self._watching.stop()
 
+    def silence(self, *, is_silent: bool) -> None:
+        """Drop the packets of the node's real containers and freeze its other pods, or undo it."""
+        self._node.kubelets.router.silence(self._node.host_ip, is_silent=is_silent)
+        for pod in list(self._pods.values()):
+            pod.freeze(is_frozen=is_silent)
+
     def stop(self) -> None:
         """Stop the kubelet and all its pods immediately, as in a power loss."""
         self._off.set()

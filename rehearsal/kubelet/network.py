@@ -33,6 +33,8 @@ class NetworkNamespace:
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 
         self._file = _in_new_thread(make)
+        self._shared: set[tuple[str, int]] = set()
+        self._forwarders = contextlib.ExitStack()
 
     @property
     def path(self) -> str:
@@ -59,7 +61,15 @@ class NetworkNamespace:
     def connect(self, address: str, port: int) -> socket.socket:
         return self.inside(lambda: socket.create_connection((address, port)))
 
+    def share(self, address: tuple[str, int]) -> None:
+        """Make a listener on this machine's loopback reachable at the same address in here."""
+        if address not in self._shared:
+            self._shared.add(address)
+            connect = partial(socket.create_connection, address)
+            self._forwarders.enter_context(forwarding(address, connect, self))
+
     def close(self) -> None:
+        self._forwarders.close()
         os.close(self._file)
 
 

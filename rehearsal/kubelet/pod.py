@@ -136,6 +136,10 @@ class Pod:
         self._gone = True
         self._changed.set()
 
+    def freeze(self, *, is_frozen: bool) -> None:
+        if process := self._process:
+            _signal(process, signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
     def join(self) -> None:
         self._thread.join()
 

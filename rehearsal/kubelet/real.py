@@ -17,6 +17,7 @@ import shlex
 import socket
 import ssl
 import subprocess
+import time
 import urllib.parse
 from collections.abc import Callable
 from pathlib import Path
@@ -180,7 +181,7 @@ class RealKubelet:
         kubelets.router.attach(kubelets.home, self._network, self._node.host_ip, cidr)
         admin = self._admin()
         assert admin  # The node is up.
-        kubelets.router.apis[name] = admin
+        kubelets.router.apis[self._node.host_ip] = admin
         admin.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", _API_ENDPOINT)
         policies = "" if router.missing_for_policies() else str(binaries.POLICIES.path)
         for file, text in {
@@ -283,6 +284,9 @@ class RealKubelet:
         return line, socket.create_connection((api.host, api.port)), api.context
 
     def _to_kubelet(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext | None]:
+        if self._node.host_ip in self._node.kubelets.router.silent:
+            time.sleep(10)
+            raise TimeoutError
         pod_path = re.match(r"\w+ /\w+/([^/]+)/([^/]+)/", line)
         if pod_path and (port := self._others(pod_path[1], pod_path[2])):
             return line, socket.create_connection((_HERE, port)), None

@@ -82,7 +82,8 @@ class Router:
         self.nodes: dict[str, NetworkNamespace] = {}
         """Each node's Linux network namespace, by the node's private IP."""
         self.apis: dict[str, Api] = {}
-        """The API server that each node uses."""
+        """The API server that each node uses, by the same key."""
+        self.silent: set[str] = set()
         self._lock = threading.Lock()
         self._running = contextlib.ExitStack()
 
@@ -97,6 +98,13 @@ class Router:
             )
             node.run(_NODE.format(address=address, flannel=cidr.partition("/")[0]))
 
+    def silence(self, address: str, *, is_silent: bool) -> None:
+        """Drop every packet from and to the node with this private IP, or stop dropping them."""
+        self.silent = self.silent | {address} if is_silent else self.silent - {address}
+        rules = ("INPUT -i", "OUTPUT -o", "FORWARD -i", "FORWARD -o")
+        action = "--append" if is_silent else "--delete"
+        self._network.run("\n".join(f"iptables {action} {one} {address} -j DROP" for one in rules))
+
     def detach(self, address: str) -> None:
         with self._lock:
             if node := self.nodes.pop(address, None):
@@ -106,8 +114,9 @@ class Router:
 
     def _start(self, home: Home) -> None:
         def api_server() -> socket.socket:
-            ready = [api for api in self.apis.values() if api.ready()] or [*self.apis.values()]
-            return socket.create_connection((ready[0].host, ready[0].port))
+            apis = [api for node, api in self.apis.items() if node not in self.silent]
+            api = next(filter(Api.ready, apis), apis[0])
+            return socket.create_connection((api.host, api.port))
 
         database = partial(socket.create_connection, (place(home).database, DATABASE_PORT))
         edge = partial(socket.create_connection, ("127.0.0.1", place(home).edge))

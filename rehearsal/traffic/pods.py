@@ -2,7 +2,7 @@
 
 Traefik connects through HTTP_PROXY, and the server forwards to the pod's local process. Traefik
 therefore uses pod IPs with its own load balancing, keep-alive and retries, and no traffic leaves
-this machine.
+this machine. With IMAGES=1, Traefik dials real containers directly instead.
 """
 
 import contextlib
@@ -22,17 +22,13 @@ CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
 
 
 class Pods(ThreadingTCPServer):
-    """A SOCKS5 server through which one node's Traefik reaches pod IPs.
-
-    `node` is that node's private IP. The server starts on a free port when it is constructed.
-    """
+    """A SOCKS5 server through which Traefik reaches simulated pods. It starts on a free port."""
 
     daemon_threads = True
 
-    def __init__(self, kubelets: Kubelets, node: str = "") -> None:
+    def __init__(self, kubelets: Kubelets) -> None:
         super().__init__(("127.0.0.1", 0), _Connection)
         self.kubelets = kubelets
-        self.node = node
         self.url = f"socks5://127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, name="pods", daemon=True).start()
 
@@ -56,10 +52,9 @@ class _Connection(BaseHTTPRequestHandler):
                 self.pod = pod
                 self.wfile.write(CONNECTED)
                 super().handle()
-            elif process := self.server.kubelets.connect(self.server.node, address, port):
-                self._forward_to(process)
-            # Otherwise close the connection, so Traefik returns 502 immediately. In production it
-            # waits 30 s for a powered-off node and returns 504.
+            elif process := self.server.kubelets.at(address, port):
+                self._forward_to(socket.create_connection(process))
+            # Otherwise close the connection, which Traefik takes for a refusal.
 
     def _forward_to(self, process: socket.socket) -> None:
         with process:

@@ -21,15 +21,18 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
+from rehearsal.kubelet.network import NetworkNamespace
 from rehearsal.serve import place
 from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
-from rehearsal.traffic import chart
+from rehearsal.traffic import activation, chart
 from rehearsal.traffic.browser import BrowserGateway
 from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods
 
 CLOUDFLARE: Final = "173.245.48.0/20"
 """A Cloudflare range that is replaced with the fake proxy's address in Traefik's trusted IPs."""
+_REAL_PODS: Final = ",".join(f"10.42.{node}.0/25" for node in range(256))
+"""Real containers have the first half of each node's pod addresses (kubelet/agent.py)."""
 
 
 class Routing:
@@ -52,7 +55,7 @@ class Routing:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pair.crt, pair.key)
         edge = CloudflareProxy(store.snapshot, self.reach, self._address, pair)
-        self._pods = lru_cache(maxsize=None)(Pods)  # one for each node
+        self._pods = lru_cache(maxsize=None)(Pods)  # one for each cluster
         alerts = healthchecks.FakeHealthchecks(home.clouds)
 
         def internet(environ: Any, start: Any) -> Any:
@@ -107,11 +110,23 @@ class Routing:
         kubeconfig = f"{CRED}/traefik.kubeconfig"
         manager = node if node.layout else self._manager(kubelets)
         node.disk.write(kubeconfig, of_service_account(manager, "traefik"))
-        environment = {
-            "HTTP_PROXY": self._pods(kubelets, container.address).url,
-            "KUBECONFIG": str(node.disk.path(kubeconfig)),
-        }
-        return Program([str(SERVERS.bin / "traefik"), *arguments], environment, ports)
+        proxy = self._pods(kubelets)
+        environment = {"HTTP_PROXY": proxy.url, "KUBECONFIG": str(node.disk.path(kubeconfig))}
+        command = [str(SERVERS.bin / "traefik"), *arguments]
+        if network := kubelets.router.nodes.get(container.address):
+            network.share((manager.address, commands.API_PORT))
+            network.share(("127.0.0.1", proxy.server_address[1]))
+            environment["NO_PROXY"] = _REAL_PODS
+            command = _inside(network, command)
+        return Program(command, environment, ports)
+
+
+def _inside(network: NetworkNamespace, traefik: list[str]) -> list[str]:
+    """Return a command that runs Traefik on a node's network, and keeps its entry points here."""
+    found = re.findall(r"(?i)--entryPoints\.(\w+)\.address=([\d.]+):(\d+)", " ".join(traefik))
+    addresses = json.dumps({name: (host, int(port)) for name, host, port in found})
+    launcher = [sys.executable, "-I", "-S", activation.__file__, addresses]
+    return [*launcher, "nsenter", f"--net={network.path}", *traefik]
 
 
 def of_service_account(manager: K3sNode, name: str) -> bytes:
