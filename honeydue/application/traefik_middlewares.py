@@ -26,6 +26,17 @@ from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router.middlewares"
+RETRY: Final = Middleware.model_validate({"retry": {"attempts": 12}})
+"""The last middleware of every route. It tries another pod if Traefik cannot connect to one.
+
+Without further options, it buffers no body and repeats no request that was sent. An attempt can
+pick the same pod again, so it takes many to avoid one of two. Being last, it does not repeat a rate
+limit or a login.
+
+It also protects paths. At startup, Traefik may load routes before middlewares, and skips a route
+whose middleware is missing. A protected `/admin` would then fall through to a `/` that had none.
+"""
+_SHARED: Final = "ingress"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,12 +68,15 @@ class Middlewares:
             for service in declared.values()
             for index, entry in enumerate(service.middlewares)
         ]
-        self.chains = {}
-        for route, chain in middlewares.chains(declared).items():
-            if chain == [middlewares.NO_OP]:
-                setting = f"honeydue:services.{route.service_name}.middlewares"
-                self._entries.append((route.service_name, chain[0], setting))
-            self.chains[route] = tuple(_name(route.service_name, entry) for entry in chain)
+        self.chains = {
+            route: (*(_name(route.service_name, entry) for entry in chain), _name(_SHARED, RETRY))
+            for route, chain in middlewares.chains(declared).items()
+        }
+
+    def load_retry(self) -> After:
+        """Like `load`, for the middleware that all routes share. No rollout has to wait for it."""
+        self._declare(_SHARED, RETRY, "the retry middleware", [])
+        return self._validated({_name(_SHARED, RETRY): "the retry middleware"})
 
     def load(self, ready: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
         """Declare the Traefik Middlewares that can be created now and are not declared yet.
@@ -79,6 +93,9 @@ class Middlewares:
                     service, entry, setting, [ready[entry.callee]] if entry.callee else []
                 )
                 new[_name(service, entry)] = setting
+        return self._validated(new)
+
+    def _validated(self, new: Mapping[str, str]) -> After:
         objects = [self._objects[name] for name in new]
         if not objects or pulumi.runtime.is_dry_run():
             return objects

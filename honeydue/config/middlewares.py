@@ -16,13 +16,6 @@ from honeydue.config.services import Middleware, Route, Service, Services
 CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
 )
-NO_OP: Final = Middleware.model_validate({"headers": {"customRequestHeaders": {"X-No-Op": ""}}})
-"""A Traefik middleware without effect, which keeps requests from bypassing the real ones.
-
-At startup, Traefik may load routes before middlewares, and it skips a route whose middleware is
-missing. Requests for a protected `/admin` would then fall through to the unprotected `/` route.
-Attaching this middleware to `/` makes Traefik skip that route too.
-"""
 PASSWORDS: Final = ("basicAuth", "digestAuth")
 _USERS: Final = {
     "basicAuth": (r"[^:]+:(\$\w+\$|\{SHA\})[^:]+", "htpasswd -nB USER |"),
@@ -46,12 +39,7 @@ def chains(declared: Services) -> dict[Route, list[Middleware]]:
         routes += [
             route for entry in service.middlewares for route in _routes_to(entry, service, declared)
         ]
-    applied = {route: applying_to(route, declared) for route in routes}
-    guarded = {(route.host, route.service_name) for route in applied if applied[route]}
-    return {
-        route: chain or ([NO_OP] if (route.host, route.service_name) in guarded else [])
-        for route, chain in applied.items()
-    }
+    return {route: applying_to(route, declared) for route in routes}
 
 
 def applying_to(route: Route, declared: Services) -> list[Middleware]:

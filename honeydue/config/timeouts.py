@@ -24,6 +24,8 @@ POD_IDLE_SECONDS: Final = 4
 
 It must be below Node.js's keep-alive timeout of 5 seconds, so that Traefik closes first.
 """
+DIAL_MILLISECONDS: Final = 250
+"""How long Traefik waits for a connection to a pod before it tries another. The default is 30 s."""
 
 EDGE_SECONDS: Final = 30
 """How long a changed zone setting takes to propagate to all of Cloudflare's servers."""

@@ -15,6 +15,7 @@ from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA
 from honeydue.config import versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.timeouts import (
+    DIAL_MILLISECONDS,
     POD_IDLE_SECONDS,
     TRAEFIK_DRAIN_SECONDS,
     TRAEFIK_IDLE_SECONDS,
@@ -75,6 +76,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
             "--accesslog.fields.headers.names.Content-Length=keep",
             "--accesslog.fields.headers.names.Content-Type=keep",
             f"--serversTransport.forwardingTimeouts.idleConnTimeout={POD_IDLE_SECONDS}s",
+            f"--serversTransport.forwardingTimeouts.dialTimeout={DIAL_MILLISECONDS}ms",
             "--providers.kubernetesIngress.disableClusterScopeResources=true",
             "--providers.kubernetesCRD.disableClusterScopeResources=true",
             f"--providers.file.directory={_DYNAMIC_FOLDER}",

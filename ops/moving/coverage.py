@@ -400,7 +400,6 @@ class CoverageReport:
                 | ({"secret": secrets[entry.secret]} if entry.secret else {})
             }
             for entry in chains[max(matching, key=lambda route: len(route.path))]
-            if entry != middlewares.NO_OP
         ]
         for name, item in self._middlewares.chain(rule.middlewares):
             spec = self._old.for_traefik(dig(item, "spec")) or {}

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.kubernetes import Response
 from honeydue.errors import UnreachableError
@@ -71,6 +72,7 @@ def fake_vendors() -> Iterator[Vendors]:
         patch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
         patch.setattr(access, "Cluster", lambda *_: UnreachableCluster())
         patch.setattr(chart_job, "wait", nothing)
+        patch.setattr(Middlewares, "_validate", nothing)
         try:
             yield Vendors(hetzner, cloudflare)
         finally:

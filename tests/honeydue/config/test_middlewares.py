@@ -38,17 +38,6 @@ def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
     }
 
 
-def test_a_path_with_a_password_does_not_fall_back_to_a_route_without_middlewares() -> None:
-    services = settings(
-        USERS, with_service("admin", middlewares=[{"path": "/users", **LOGIN}])
-    ).services
-    assert all(
-        chain
-        for route, chain in middlewares.chains(services).items()
-        if route.service_name == "admin"
-    )
-
-
 def test_a_middleware_takes_no_path_from_another_service() -> None:
     panel = with_service("admin", hosts=["admin", "@/panel"])
     services = settings(

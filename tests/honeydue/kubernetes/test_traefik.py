@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +21,7 @@ import httpx
 import pytest
 import yaml
 
+from honeydue.application.traefik_middlewares import RETRY
 from honeydue.health.requests import read_access_log
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
@@ -64,6 +65,7 @@ class Pod(ThreadingHTTPServer):
     def __init__(self, idle: float = TIMEOUT_SECONDS) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.idle = idle
+        self.scripts: list[str] = []
         self.started = threading.Event()
         """Set when the first byte of an upload arrives."""
         self.disconnected = threading.Event()
@@ -83,6 +85,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_SCRIPT(self) -> None:
         self.close_connection = True
+        self.server.scripts.append(self.path)
         is_chunked = "Transfer-Encoding" in self.headers
         self.rfile.read(1 << 20 if is_chunked else int(self.headers["Content-Length"] or 0))
         before, response, after = SCRIPTS[self.path.split("/")[2]]
@@ -181,13 +184,15 @@ def write_routes(folder: Path, others: dict[str, list[int]]) -> None:
     """Write routes for HOST on both ports, and for `others`: hosts with their pods' local ports."""
     service = {"loadBalancer": {"servers": [{"url": "http://{}:{}".format(*POD)}]}}
     web = {"rule": f"Host(`{HOST}`)", "service": "api", "entryPoints": ["web"]}
+    web["middlewares"] = ["retry"]
     routers = {"web": web, "secure": {**web, "entryPoints": ["websecure"], "tls": {}}}
     services = {"api": service}
     for host, ports in others.items():
         routers[host] = {**web, "rule": f"Host(`{host}`)", "service": host}
         servers = [{"url": f"http://127.0.0.1:{port}"} for port in ports]
         services[host] = {"loadBalancer": {"servers": servers}}
-    routes = {"http": {"routers": routers, "services": services}}
+    middlewares = {"retry": {RETRY.kind: RETRY.options}}
+    routes = {"http": {"routers": routers, "services": services, "middlewares": middlewares}}
     (folder / "routes.yml").write_text(yaml.safe_dump(routes))
 
 
@@ -326,14 +331,53 @@ def test_each_response_is_classified_from_what_traefik_logs(tmp_path: Path) -> N
     assert dict(zip(expected, found, strict=True)) == expected
 
 
+@contextmanager
+def silent_pod() -> Iterator[int]:
+    """Yield a port that drops connection attempts, because its backlog is full."""
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as server,
+        socket.create_connection(server.getsockname()),
+    ):
+        yield server.getsockname()[1]
+
+
+def test_traefik_tries_another_pod_but_repeats_no_request_and_buffers_no_body(
+    tmp_path: Path,
+) -> None:
+    pod = Pod()
+    with (
+        silent_pod() as silent,
+        running(tmp_path, pod, others={"mixed": [silent, 1, pod.server_port]}) as traefik,
+    ):
+
+        def send(text: str) -> socket.socket:
+            client = socket.create_connection(traefik.web, TIMEOUT_SECONDS)
+            client.sendall(text.encode())
+            return client
+
+        cases = [("POST", "ok", b"200"), ("POST", "crash", b"502"), ("upgrade", "socket", b"101")]
+        for request, script, status in cases * 2:
+            with send(REQUESTS[request].format(f"/script/{script}", "mixed")) as client:
+                assert client.recv(12).endswith(status)
+                if script == "socket":
+                    with client.makefile("rb") as stream:
+                        assert b"\r\n" in stream  # skips the headers
+                        assert stream.read(2) == b"hi"
+        assert pod.scripts == [f"/script/{script}" for _, script, _ in cases * 2]
+
+        size = 90 * 2**20
+        with send(POST.format("/", "mixed") + f"Content-Length: {size + 1}\r\n\r\nx") as client:
+            assert pod.started.wait(TIMEOUT_SECONDS)
+            client.sendall(bytes(size))
+            assert client.recv(12).endswith(b"200")
+
+
 def test_requests_to_an_unreachable_pod_fail_although_their_body_is_unread(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        silent = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
-        stack.enter_context(socket.create_connection(silent.getsockname()))  # fills the backlog
-        pods = {"silent": [silent.getsockname()[1]], "refusing": [1]}
-        timeout = "idleConnTimeout=4s", "dialTimeout=1s"
-        traefik = stack.enter_context(running(tmp_path, Pod(), *timeout, others=pods))
-        cases: list[Case] = [("GET", "silent", 5), ("POST", "silent", 5), ("GET", "refusing", 5)]
+    with (
+        silent_pod() as silent,
+        running(tmp_path, Pod(), others={"silent": [silent], "refusing": [1]}) as traefik,
+    ):
+        cases: list[Case] = [("GET", "silent", 8), ("POST", "silent", 8), ("GET", "refusing", 5)]
         assert classify(tmp_path, traefik, cases) == ["failed"] * 3
         # On a busy machine, a refusal can take as long as an aborted upload.
         soon(lambda: classify(tmp_path, traefik, [("POST", "refusing", 0.2)]) == ["failed"])
