@@ -187,6 +187,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
             astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
+        has_redis_standby=settings.has_redis_standby,
         expiries=[*expiries(settings.config, kubeconfigs, commands.Shell(settings.stack))],
         k3s_support=versions.SUPPORTED_UNTIL,
     )

@@ -63,6 +63,7 @@ class Config:
     urls: Sequence[tuple[str, str, Sequence[int], bool]]
     """The public URLs to check, as (service name, URL, expected statuses, needs a password)."""
     redis: tuple[str, int] | None
+    has_redis_standby: bool = False
     expiries: Sequence[health.Expiry]
     k3s_support: Mapping[str, str]
 
@@ -138,7 +139,7 @@ class Monitor:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
         pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
         # After a failed deploy, the cluster can have a service that the config does not list yet.
-        for name in sorted({*self._config.deployments, *deployments}):
+        for name in sorted({*self._config.deployments, *deployments} - {health.REDIS_STANDBY}):
             own = [pod for pod in pods if health.service_of(pod) == name]
             crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
             if name not in deployments:
@@ -162,6 +163,9 @@ class Monitor:
                 info = health.read_redis_info(response.read())
         earlier, self._redis_info = self._redis_info, info
         yield from health.redis_problems(info, earlier or info)
+        if self._config.has_redis_standby:
+            pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+            yield from filter(None, [health.standby_problem(info, pods)])
 
     def _urls(self, _: datetime) -> Iterable[Problem]:
         with ThreadPoolExecutor(len(self._config.urls) or 1) as pool:

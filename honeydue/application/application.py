@@ -81,6 +81,7 @@ class Application(pulumi.ComponentResource):
                 namespace=namespace,
                 settings=settings.redis,
                 monitored=bool(settings.alerts),
+                has_standby=settings.has_redis_standby,
                 steps=args.steps,
                 after=(admission, policies),
             )
@@ -113,7 +114,7 @@ class Application(pulumi.ComponentResource):
             services=workloads.ready,
             steps=args.steps,
             origin=args.origin,
-            after=[*running, *middlewares.load(workloads.ready)],
+            after=[*middlewares.load_retry(), *middlewares.load(workloads.ready)],
         )
         self.serving = Ingress("ingress", ingress_args, child).serving
         self.namespace = namespace.namespace

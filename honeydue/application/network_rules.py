@@ -23,7 +23,7 @@ from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE
 from honeydue.config import networks, services
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import RUN, Services
+from honeydue.config.services import REDIS_STANDBY, RUN, Services
 from honeydue.config.settings import Settings
 from honeydue.kubernetes.manifests import DATABASE
 
@@ -111,8 +111,9 @@ def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
     }
     if services.has_redis(declared):
         ports[REDIS.name] = {REDIS.port}
-        files = _to(REDIS.name, REDIS.files_port)
-        yield f"from-{REDIS.name}", REDIS.name, _egress(REDIS.name, [files])
+        copies = [_to(name, REDIS.port, REDIS.files_port) for name in (REDIS.name, REDIS_STANDBY)]
+        yield f"from-{REDIS.name}", REDIS.name, _egress(REDIS.name, copies)
+        yield f"from-{REDIS_STANDBY}", REDIS_STANDBY, _egress(REDIS_STANDBY, [])
     if rules := [_to(name, *own) for name, own in ports.items()]:
         yield "ports", _SHARED, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
 
@@ -135,7 +136,7 @@ def _from_traefik(declared: Services) -> Iterator[tuple[str, str, Policy]]:
 def _from_services(declared: Services) -> Iterator[tuple[str, str, Policy]]:
     calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(declared) if pod.calls}
     if services.has_redis(declared):  # The old and new Redis pods replicate from each other.
-        calls[REDIS.name] = (REDIS.name,)
+        calls |= {REDIS.name: (REDIS.name, REDIS_STANDBY), REDIS_STANDBY: (REDIS.name,)}
     for caller, callees in calls.items():
         yield f"calls-of-{caller}", caller, _ingress(callees, [{"pod_selector": _pods_of(caller)}])
 

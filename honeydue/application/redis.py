@@ -1,7 +1,7 @@
 """Declares the Redis that services use as a cache and queue.
 
 A new pod copies all keys from the old one (redis.sh), and data survives a container restart. If its
-node is lost, Redis restarts empty on another node, so durable data belongs in PostgreSQL.
+node is lost, the next pod copies them from the standby, a replica on another node.
 """
 
 from __future__ import annotations
@@ -15,15 +15,17 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.redis_manifests import (
     REDIS,
+    copies_service,
     peers_service,
     redis_deployment,
     redis_files,
     redis_service,
+    standby_deployment,
 )
 from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.config.hashing import content_hash
 from honeydue.config.redis import RedisSettings
-from honeydue.config.services import REDIS_PEERS
+from honeydue.config.services import REDIS_COPIES, REDIS_PEERS, REDIS_STANDBY
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 
@@ -36,11 +38,12 @@ class RedisArgs:
     settings: RedisSettings
     steps: Steps
     monitored: bool = False
+    has_standby: bool = False
     after: tuple[pulumi.Resource, ...] = ()
 
 
 class Redis(pulumi.ComponentResource):
-    """The Redis Deployment with its Services, configuration and password."""
+    """The Redis Deployment with its standby, Services, configuration and password."""
 
     secrets: dict[str, pulumi.Output[str]]
     """The variables for Redis's clients: REDIS_URL, with the password, and REDIS_PASSWORD."""
@@ -84,13 +87,18 @@ class Redis(pulumi.ComponentResource):
             data={"password": password.apply(encoded)},
             opts=child,
         )
-        peers_meta = metadata(REDIS_PEERS, namespace.namespace, REDIS.name)
-        peers = core.Service(
-            f"{name}-peers",
-            metadata={**peers_meta, "annotations": SKIP_AWAIT},
-            spec=peers_service(),
-            opts=child,
-        )
+        discovery = [
+            core.Service(
+                f"{name}-{title.removeprefix('redis-')}",
+                metadata={
+                    **metadata(title, namespace.namespace, REDIS.name),
+                    "annotations": SKIP_AWAIT,
+                },
+                spec=service,
+                opts=child,
+            )
+            for title, service in ((REDIS_PEERS, peers_service()), (REDIS_COPIES, copies_service()))
+        ]
         meta = metadata(REDIS.name, namespace.namespace, REDIS.name)
         spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
         server = apps.Deployment(
@@ -98,15 +106,26 @@ class Redis(pulumi.ComponentResource):
             metadata={**meta, "annotations": workload_annotations(spec)},
             spec=spec,
             # The Namespace component includes the pod's PriorityClass.
-            opts=child.merge(pulumi.ResourceOptions(depends_on=[namespace, peers, *args.after])),
+            opts=child.merge(
+                pulumi.ResourceOptions(depends_on=[namespace, *discovery, *args.after])
+            ),
         )
         rolled_out = args.steps.roll_out(REDIS.name, server)
-        core.Service(
+        serving = core.Service(
             f"{name}-service",
             metadata={**meta, "annotations": SKIP_AWAIT},
             spec=redis_service(),
             opts=child.merge(pulumi.ResourceOptions(depends_on=[rolled_out])),
         )
+        if args.has_standby:  # No update waits for it, because a lost node can leave it pending.
+            meta = metadata(REDIS_STANDBY, namespace.namespace, REDIS_STANDBY)
+            spec = standby_deployment(args.settings, config=name_of(config), secret=name_of(secret))
+            apps.Deployment(
+                f"{name}-standby",
+                metadata={**meta, "annotations": workload_annotations(spec)},
+                spec=spec,
+                opts=child.merge(pulumi.ResourceOptions(depends_on=[serving])),
+            )
         url = pulumi.Output.concat("redis://:", password, f"@{REDIS.name}:{REDIS.port}/0")
         self.secrets = {"REDIS_URL": url, "REDIS_PASSWORD": password}
         self.register_outputs({})

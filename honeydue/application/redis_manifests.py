@@ -39,6 +39,9 @@ class RedisSpec:
 
 REDIS: Final = RedisSpec()
 SCRIPT: Final = Path(__file__).with_name("redis.sh")
+_COPY: Final = {"honeydue.com/redis-copy": "true"}
+"""The label of every pod that holds Redis's data."""
+_NODE: Final = "kubernetes.io/hostname"
 
 
 def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str, str]:
@@ -50,12 +53,14 @@ def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str
         "appendfsync everysec\n"
         'save ""\n'
         "repl-diskless-sync-delay 0\n"
+        "repl-ping-replica-period 1\n"  # so that a standby knows when its master went silent
         f"maxmemory {settings.mebibytes}mb\n"
         f"maxmemory-policy {settings.eviction_policy}\n"
     )
     if monitored:  # This user can read statistics but no key, so the heartbeat needs no secret.
         conf += "user heartbeat on nopass +info\n"
-    return {"redis.conf": conf, SCRIPT.name: SCRIPT.read_text()}
+    standby = f"{conf}repl-timeout {REDIS.patience_seconds}\n"
+    return {"redis.conf": conf, "standby.conf": standby, SCRIPT.name: SCRIPT.read_text()}
 
 
 def redis_service() -> core.ServiceSpecArgsDict:
@@ -76,6 +81,11 @@ def peers_service() -> core.ServiceSpecArgsDict:
     return {**redis_service(), "publish_not_ready_addresses": True}
 
 
+def copies_service() -> core.ServiceSpecArgsDict:
+    """Return the spec of the Service that also lists the standby's pods."""
+    return {**peers_service(), "selector": _COPY}
+
+
 def redis_deployment(
     settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
 ) -> apps.DeploymentSpecArgsDict:
@@ -84,22 +94,73 @@ def redis_deployment(
     It is not a StatefulSet, whose pod on a lost node would have to be deleted manually. It has no
     persistent volume, because K3s's local volumes are bound to one node.
     """
+    return _deployment(settings, config, secret, is_standby=False)
 
+
+def standby_deployment(
+    settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
+) -> apps.DeploymentSpecArgsDict:
+    """Return the spec of the standby, which keeps a copy of the data on another node."""
+    return _deployment(settings, config, secret, is_standby=True)
+
+
+def _placement(*, is_standby: bool) -> core.PodSpecArgsDict:
+    """Keep Redis and its standby on different nodes.
+
+    Only the standby is required to. A required anti-affinity would bind both, and keep Redis from
+    starting if the standby's node is the only one left.
+    """
+    other = REDIS.name if is_standby else services.REDIS_STANDBY
+    avoid: core.WeightedPodAffinityTermArgsDict = {
+        "weight": 100,
+        "pod_affinity_term": {
+            "topology_key": _NODE,
+            "label_selector": {"match_labels": {NAME: other}},
+        },
+    }
+    pod: core.PodSpecArgsDict = {
+        "containers": [],
+        "affinity": {
+            "pod_anti_affinity": {"preferred_during_scheduling_ignored_during_execution": [avoid]}
+        },
+    }
+    if is_standby:
+        pod["topology_spread_constraints"] = [
+            {
+                "max_skew": 1,
+                "topology_key": _NODE,
+                "when_unsatisfiable": "DoNotSchedule",
+                "label_selector": {"match_labels": _COPY},
+            }
+        ]
+    return pod
+
+
+def _deployment(
+    settings: RedisSettings,
+    config: pulumi.Input[str],
+    secret: pulumi.Input[str],
+    *,
+    is_standby: bool,
+) -> apps.DeploymentSpecArgsDict:
+    name = services.REDIS_STANDBY if is_standby else REDIS.name
+    start, ready = ("standby", "synced") if is_standby else ("start", "ready")
     script = ["sh", f"/etc/redis/{SCRIPT.name}"]
     memory = max(math.ceil(settings.mebibytes * REDIS.overhead), settings.mebibytes + 64)
     disk = REDIS.disk if settings.mebibytes <= 1024 else f"{5 * settings.mebibytes}Mi"
 
-    def probe(failures: int) -> core.ProbeArgsDict:
+    def probe(period: int, failures: int) -> core.ProbeArgsDict:
         return {
-            "exec_": {"command": [*script, "ready"]},
+            "exec_": {"command": [*script, ready]},
             "timeout_seconds": 3,
-            "period_seconds": 5,
+            "period_seconds": period,
             "failure_threshold": failures,
         }
 
     variables = {
         "SERVICE": f"{REDIS.name}.{NAMESPACE}.svc.cluster.local",
         "PEERS": f"{services.REDIS_PEERS}.{NAMESPACE}.svc.cluster.local",
+        "COPIES": f"{services.REDIS_COPIES}.{NAMESPACE}.svc.cluster.local",
         "DNS_SECONDS": str(REDIS.dns_seconds),
         "PATIENCE": str(REDIS.patience_seconds),
         "FILES_PORT": str(REDIS.files_port),
@@ -132,27 +193,31 @@ def redis_deployment(
     }
     container: core.ContainerArgsDict = {
         **shared,
-        "command": [*script, "start"],
+        "command": [*script, start],
         "ports": [{"name": "redis", "container_port": REDIS.port, "protocol": "TCP"}],
         "resources": manifests.resources(cpu=f"{REDIS.cpu_millis}m", memory=f"{memory}Mi"),
-        "startup_probe": probe(60),  # reading a long append-only file takes up to 5 minutes
-        "readiness_probe": probe(3),
+        "startup_probe": probe(1, 300),  # reading a long append-only file takes up to 5 minutes
+        "readiness_probe": probe(5, 3),
         "liveness_probe": manifests.liveness_probe("redis"),
-        "lifecycle": {"pre_stop": {"exec_": {"command": [*script, "stop"]}}},
     }
+    pod_labels = labels(name) | _COPY
+    if not is_standby:
+        container["lifecycle"] = {"pre_stop": {"exec_": {"command": [*script, "stop"]}}}
+        pod_labels[HANDS_OVER] = "true"
     return {
         "replicas": 1,
         "revision_history_limit": 10,
         "progress_deadline_seconds": ROLLOUT_SECONDS,
-        "selector": {"match_labels": {NAME: REDIS.name}},
+        "selector": {"match_labels": {NAME: name}},
         # The new pod is ready, and so has every key, before the old one terminates.
         "strategy": manifests.strategy(singleton=False),
         "template": {
             "metadata": {
-                "labels": {**labels(REDIS.name), HANDS_OVER: "true"},
+                "labels": pod_labels,
                 "annotations": {DEFAULT_CONTAINER: REDIS.name},
             },
             "spec": {
+                **_placement(is_standby=is_standby),
                 "automount_service_account_token": False,
                 "enable_service_links": False,
                 "priority_class_name": SERVING,

@@ -38,7 +38,7 @@ from honeydue.clients.objects import (
     status_of,
 )
 from honeydue.config.changes import Change
-from honeydue.config.services import RUN
+from honeydue.config.services import REDIS_STANDBY, RUN
 
 _USUAL_START: Final = 60  # seconds
 _SETTLING: Final = 30  # seconds that a pod may take to become ready
@@ -272,6 +272,8 @@ class _Pod:
     def diagnose(self) -> Finding | None:
         scheduled = condition(self.pod, "PodScheduled")
         if scheduled and scheduled.status == "False":
+            if label(self.pod, "k8s-app") == "kube-dns":  # It waits for its node to return.
+                return None
             return self._explain(_SCHEDULING_RULES, "Pending", scheduled.message or "", "")
         status = next((one for one in container_statuses(self.pod) if not one.ready), None)
         if not status:
@@ -372,6 +374,8 @@ class _Pod:
         if not in_app_namespace(self.pod):  # Releases do not change K3s's system pods.
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
         finding = Finding(service, symptom, short(message), cause, fix, critical, permanent)
+        if service == REDIS_STANDBY:  # No user and no other service depends on it.
+            return replace(finding, critical=False, fix=fix or commands.ops(f"logs {service}"))
         return replace(finding, kind=Kind.POD if fix else kind, service=service, pods=(name,))
 
     def _event(self, reason: str, containing: str = "") -> str:

@@ -16,7 +16,7 @@ class RedisSettings(Section):
     """The memory limit and eviction policy of Redis."""
 
     memory: Annotated[str, text(r"[1-9]\d*[MG]i", "a size such as 256Mi or 1Gi")] = "256Mi"
-    """Redis `maxmemory`, in `Mi` or `Gi`. The pod gets 50% more."""
+    """Redis `maxmemory`, in `Mi` or `Gi`. Its pod and the standby's each get 50% more."""
     eviction_policy: EvictionPolicy = "noeviction"
     """Redis `maxmemory-policy`. Any policy other than `noeviction` can evict a task queue's locks
     along with cache keys, so that a task runs twice."""

@@ -15,7 +15,9 @@ from honeydue.config.services import (
     IMAGE,
     PRE_DEPLOY,
     REDIS,
+    REDIS_COPIES,
     REDIS_PEERS,
+    REDIS_STANDBY,
     SERVICE_NAME,
     SERVICE_URL,
     Build,
@@ -27,7 +29,7 @@ from honeydue.config.services import (
 
 BOOK: Final = "docs/book/06-services.md"
 RESERVED: Final = (
-    *(REDIS, REDIS_PEERS, "traefik", "database"),
+    *(REDIS, REDIS_PEERS, REDIS_STANDBY, REDIS_COPIES, "traefik", "database"),
     *("database-backup", "database-verify", "database-restore"),
 )
 _SOURCES: Final = ("build", "image", "extends")

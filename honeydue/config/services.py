@@ -19,12 +19,15 @@ from pydantic import (
     model_validator,
 )
 
+from honeydue import health
 from honeydue.config import database, validators
 from honeydue.config.base import Boolean, Commit, Folder, Integer, Section, as_text, text
 from honeydue.config.hashing import content_hash
 
 REDIS: Final = "redis"
 REDIS_PEERS: Final = "redis-peers"
+REDIS_STANDBY: Final = health.REDIS_STANDBY
+REDIS_COPIES: Final = "redis-copies"
 PRE_DEPLOY: Final = "-pre-deploy"
 """The name suffix of the pods that run a service's `preDeploy`."""
 RUN: Final = ".run"

@@ -131,6 +131,10 @@ class Settings(Section):
     def _include_operator(cls, people: dict[str, int]) -> dict[str, int]:
         return {"operator": 1} | people
 
+    @property
+    def has_redis_standby(self) -> bool:
+        return services.has_redis(self.services) and len(self.cluster.nodes) > 1
+
     # Per-service values
 
     @property

@@ -190,6 +190,11 @@ def _is_starting_or_stopping(pod: Json, now: datetime) -> bool:
 
 # Redis
 
+REDIS_STANDBY: Final = "redis-standby"
+MAX_LAG_SECONDS: Final = 5
+"""A standby acknowledges what it has received every second."""
+MAX_LAG_BYTES: Final = 16 * 2**20
+
 
 def read_redis_info(text: str) -> dict[str, str]:
     """Parse the response to Redis's `INFO`."""
@@ -220,6 +225,30 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
     elif used >= 0.9 and not info["maxmemory_policy"].startswith("allkeys"):
         cause = f"it uses {used:.0%} of its memory, and will reject writes when that is full"
         yield Problem("Redis", "nearly full", cause, grow)
+
+
+def standby_problem(info: Mapping[str, str], pods: Iterable[Json]) -> Problem | None:
+    """Warn unless another node has a current copy of the Redis with this `INFO` output."""
+    active = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    primary, standby = (
+        {pod["spec"].get("nodeName") for pod in active if service_of(pod) == name}
+        for name in ("redis", REDIS_STANDBY)
+    )
+    symptom = _replication_symptom(info)
+    if not symptom and standby - primary:
+        return None
+    cause = "if Redis's node is lost now, queued tasks and sessions will be lost with it"
+    fix = f"{KUBECTL} rollout restart deployment/{REDIS_STANDBY}"
+    return Problem("Redis's copy", symptom or "on the same node", cause, fix)
+
+
+def _replication_symptom(info: Mapping[str, str]) -> str:
+    replicas = re.findall(r"state=online,offset=(\d+),lag=(\d+)", " ".join(info.values()))
+    for offset, seconds in replicas:
+        behind = int(info["master_repl_offset"]) - int(offset)
+        if int(seconds) <= MAX_LAG_SECONDS and behind <= MAX_LAG_BYTES:
+            return ""
+    return "lagging" if replicas else "missing"
 
 
 # Scheduled jobs

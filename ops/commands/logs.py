@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 import typer
 
-from honeydue.config.services import REDIS
+from honeydue.config.services import REDIS, REDIS_STANDBY
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.log_reader import TRAEFIK, Entry, Reader
@@ -53,7 +53,7 @@ def logs(
     service: Annotated[
         str,
         typer.Argument(
-            help="The service whose logs to show, or redis, database or traefik.",
+            help="The service whose logs to show, or redis, redis-standby, database or traefik.",
             show_default="all except traefik",
         ),
     ] = "",
@@ -112,7 +112,7 @@ def logs(
 
 
 def _require_service(stack: Stack, service: str) -> None:
-    names = [*stack.settings.services, REDIS, DATABASE, TRAEFIK]
+    names = [*stack.settings.services, REDIS, REDIS_STANDBY, DATABASE, TRAEFIK]
     if service and service not in names:
         raise OpsError(f"there is no service {service}", f"choose one of {', '.join(names)}")
 

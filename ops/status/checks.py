@@ -244,7 +244,8 @@ def _one_off_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     findings = diagnose(snapshot.objects)
-    findings += _unavailable(snapshot, explained={finding.about for finding in findings})
+    explained = {health.REDIS_STANDBY, *(finding.about for finding in findings)}
+    findings += _unavailable(snapshot, explained)
     mask = masking(cluster) if findings else str
     for finding in findings:
         yield replace(
@@ -434,7 +435,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.services, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": lambda snapshot, cluster: usage.check(cluster, snapshot.nodes),
-    "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects.pods),
+    "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects),
     "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects.pods),
     "Redis data": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
     "images": _missing_images,

@@ -20,6 +20,7 @@ from honeydue.clients.objects import annotation, filled, in_app_namespace, name_
 from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
+from honeydue.config.services import REDIS, REDIS_STANDBY
 from honeydue.errors import OpsError
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revision
@@ -30,7 +31,7 @@ from ops.status.checks import Line, Traffic
 from ops.status.snapshot import Snapshot, take_snapshot
 from ops.terminal import aligned, paint, table, url_table
 
-_BUILT_IN_WORKLOADS: Final = ("redis", "traefik")
+_BUILT_IN_WORKLOADS: Final = (REDIS, REDIS_STANDBY, "traefik")
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from lightkube.resources.core_v1 import Pod, Service
 from honeydue import commands, health
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.diagnosis import Finding, Kind
+from honeydue.clients.diagnosis import Finding, Kind, Objects
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
@@ -64,9 +64,9 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
 
 
-def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
-    """Report a Redis that rejects writes, or soon will."""
-    own = [pod for pod in pods if in_app_namespace(pod) and label(pod) == REDIS.name]
+def redis(cluster: Cluster, objects: Objects) -> Iterator[Finding]:
+    """Report a Redis that rejects writes or soon will, or whose standby has no current copy."""
+    own = [pod for pod in objects.pods if in_app_namespace(pod) and label(pod) == REDIS.name]
     for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
         command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
         done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
@@ -74,11 +74,19 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
             for problem in health.redis_problems(info, info):
                 kind = Kind.POD if problem.urgent else Kind.OTHER
                 yield replace(Finding.of(problem), kind=kind, service=REDIS.name)
+            yield from _standby(info, objects)
         else:
             cause = "it did not respond to INFO"
             yield Finding(
                 "Redis", "not checked", "", cause, commands.ops("logs redis"), unknown=True
             )
+
+
+def _standby(info: dict[str, str], objects: Objects) -> Iterator[Finding]:
+    if health.REDIS_STANDBY in map(name_of, objects.deployments):  # A deleted one is drift.
+        pods = [pod.to_dict() for pod in objects.pods if in_app_namespace(pod)]
+        if problem := health.standby_problem(info, pods):
+            yield Finding.of(problem)
 
 
 def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
@@ -99,7 +107,7 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
             if re.search(r"(?m)^empty start: ", log) and not _is_the_first_pod(cluster, pod):
                 cause = (
                     f"a new Redis pod started {ago(started)} and could not copy the data from a "
-                    "previous pod. Queued tasks and sessions were lost"
+                    "previous pod or a standby. Queued tasks and sessions were lost"
                 )
                 yield Finding("Redis", "started empty", "", cause, fix, critical=False)
 

@@ -33,6 +33,7 @@ from tests.support.actions import (
     output_of,
 )
 from tests.support.operator import OPS, Operator
+from tests.support.silent_node import wait_for_the_standby
 from tests.support.user import User
 
 API: Final = "api.honeydue.test"
@@ -193,7 +194,11 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
     operator: Operator,
 ) -> None:
     def redis_status() -> Any:
-        (pod,) = (pod for name, pod in objects(operator, "pods").items() if "redis" in name)
+        (pod,) = (
+            pod
+            for name, pod in objects(operator, "pods").items()
+            if re.match("redis-(?!standby)", name)
+        )
         return pod["status"]["containerStatuses"][0]
 
     operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
@@ -217,5 +222,9 @@ def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: 
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")
     assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
     assert "started empty" not in operator.run(*OPS, "status").out
+    wait_for_the_standby(operator)
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis", "--force")
+    session = (*REDIS, "redis-cli", "GET", "session")
+    User(operator).soon(lambda: operator.run(*session).out == "somebody\n")
+    operator.must(*KUBECTL, "delete", "pod", "--selector=honeydue.com/redis-copy", "--force")
     User(operator).soon(lambda: "Redis: started empty" in operator.run(*OPS, "status").out)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
@@ -13,7 +14,8 @@ from rehearsal.home import Home
 from rehearsal.old.processes import BINARIES
 from rehearsal.tools import cache
 from tests.support.actions import KUBECTL
-from tests.support.operator import OPS, Operator
+from tests.support.operator import NODES, OPS, Operator
+from tests.support.silent_node import wait_for_the_standby
 from tests.support.user import User
 
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
@@ -62,6 +64,11 @@ def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator
         '"plaintext"' not in next(operator.home.glob("state/.pulumi/stacks/*/*.json")).read_text()
     )
     assert operator.changes() == {}
+    # Each reinstalled K3s has reapplied its manifest of CoreDNS.
+    dns = ("kubectl", "--namespace=kube-system", "get", "--output=json")
+    assert "PreferSameNode" in operator.must(*dns, "service/kube-dns")
+    pods = json.loads(operator.must(*dns, "pods", "--selector=k8s-app=kube-dns"))["items"]
+    assert sorted(pod["spec"]["nodeName"] for pod in pods) == NODES
 
 
 def test_changing_redis_settings_keeps_its_keys(operator: Operator) -> None:
@@ -73,9 +80,16 @@ def test_changing_redis_settings_keeps_its_keys(operator: Operator) -> None:
     assert operator.must(*REDIS, "GET", "session") == "somebody\n"
 
 
-def test_status_reports_a_file_damaged_by_a_power_failure(operator: Operator) -> None:
+def test_a_file_damaged_by_a_power_failure_is_replaced_or_reported(operator: Operator) -> None:
     operator.must(*REDIS, "SET", "session", "somebody")
     damage = 'head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN'
+    wait_for_the_standby(operator)
+    operator.run(*REDIS[:-1], "sh", "-c", damage)
+    log = (*KUBECTL, "logs", "deployment/redis")
+    User(operator).soon(lambda: "the data of the standby" in operator.run(*log).out)
+    wait_for_the_standby(operator)
+    operator.must(*KUBECTL, "scale", "deployment/redis-standby", "--replicas=0")
+    User(operator).soon(lambda: "Redis's copy: missing" in operator.run(*OPS, "status").out)
     operator.run(*REDIS[:-1], "sh", "-c", damage)
     User(operator).soon(lambda: "Redis: damaged file" in operator.run(*OPS, "status").out)
     assert operator.must(*REDIS, "GET", "session") == "somebody\n"

@@ -10,8 +10,18 @@ import pytest
 
 from rehearsal.home import REPOSITORY
 from tests.e2e.outages import unreachable
-from tests.support.actions import DEPLOY, ROLLBACK, change, migrations, output_of, templates
+from tests.support.actions import (
+    DEPLOY,
+    KUBECTL,
+    ROLLBACK,
+    change,
+    migrations,
+    output_of,
+    templates,
+)
 from tests.support.operator import OPS, Operator
+from tests.support.silent_node import REDIS_CLI
+from tests.support.user import User
 
 PREVIOUS_VERSION: Final = "8cca3389"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
@@ -35,24 +45,34 @@ def pull(checkout: Path) -> None:
     subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=REPOSITORY, check=True)
 
 
-def test_an_upgrade_restarts_only_the_heartbeat_and_keeps_the_rollback_targets(
+def test_an_upgrade_restarts_no_service_and_keeps_redis_and_the_rollback_targets(
     operator: Operator,
 ) -> None:
+    def services() -> object:
+        return {name: pod for name, pod in templates(operator).items() if "redis" not in name}
+
     def production() -> object:
         keys = operator.output("adminKubeconfig")
-        vendors = operator.servers(), operator.fake_state("cloudflare")["records"]
-        return keys, vendors, templates(operator), migrations(operator), operator.revisions()
+        records = operator.fake_state("cloudflare")["records"].values()
+        vendors = operator.servers(), {(one["id"], one["name"], one["content"]) for one in records}
+        return keys, vendors, services(), migrations(operator)
 
-    first = templates(operator)
+    first = services()
     operator.behave("api", "ok")
     output_of(operator, *DEPLOY, "--no-verify")
     before = production()
+    operator.must(*REDIS_CLI, "SET", "session", "somebody")
 
     pull(operator.checkout)
-    assert all("heartbeat" in name for names in operator.changes().values() for name in names)
-    with unreachable(operator, "Docker") as shell:
-        operator.up(**shell)
+    with User(operator).requesting(["/"], per_second=3) as statuses:
+        with unreachable(operator, "Docker") as shell:
+            print(operator.must(*DEPLOY, "--settings-only", **shell))
+        output_of(operator, *OPS, "nodes", "upgrade", "--yes")
+    assert {*statuses} == {200}
     assert production() == before
-    output_of(operator, *OPS, "status")
+    for name in ("redis", "redis-standby"):
+        session = (*KUBECTL, "exec", f"deployment/{name}", "--", "redis-cli", "GET", "session")
+        assert operator.must(*session) == "somebody\n"
+    assert "fix" not in output_of(operator, *OPS, "status")
     output_of(operator, *ROLLBACK)
-    assert templates(operator) == first
+    assert services() == first

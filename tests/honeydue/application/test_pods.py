@@ -120,7 +120,8 @@ def test_a_single_node_gets_the_declared_replicas_and_one_coredns() -> None:
         recording.named("coredns").inputs["spec"]["replicas"]
         for recording in (declared(one_node), declared())
     ]
-    assert dns == [1, 2]
+    assert dns == [1, 3]
+    assert "redis-standby" not in workloads(one_node)
 
 
 @every_workload

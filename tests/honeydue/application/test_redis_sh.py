@@ -1,4 +1,4 @@
-"""Test the Redis pod's script with real Redis servers. Two files simulate cluster DNS."""
+"""Test the Redis pod's script with real Redis servers. Three files simulate cluster DNS."""
 
 from __future__ import annotations
 
@@ -29,16 +29,18 @@ PASSWORD = "password"
 
 
 class RedisPod:
-    def __init__(self, folder: Path, number: int) -> None:
+    def __init__(self, folder: Path, number: int, *, is_standby: bool = False) -> None:
+        self._is_standby = is_standby
         self.address = f"127.35.{os.getpid() % 256}.{number}"
         self.folder, self.dns = folder / str(number), folder / "dns"
-        self.peers = folder / "peers"
+        self.peers = folder / ("standbys" if is_standby else "peers")
+        (folder / "standbys").touch()
         self.folder.mkdir()
         binding = f"--bind {self.address} --bind-source-addr {self.address}"
         scripts = {
             "redis-server": f'{shutil.which("redis-server")} "$1" {binding} -',
             "redis-cli": f'{shutil.which("redis-cli")} -h {self.address} "$@"',
-            "getent": f'cat {folder}/"$2"',  # The lookup fails if the file is missing.
+            "getent": f"env -C {folder} cat $2",  # The lookup fails if the file is missing.
         }
         files = redis_files(RedisSettings()) | {
             n: f"#!/bin/sh\nexec {scripts[n]}\n" for n in scripts
@@ -49,7 +51,7 @@ class RedisPod:
         self._variables = {
             **{"PATH": f"{self.folder}:{os.environ['PATH']}", "DATA": str(self.folder)},
             **{"POD_IP": self.address, "SERVICE": "dns", "DNS_SECONDS": "0"},
-            **{"PEERS": "peers", "PATIENCE": "3", "FILES_PORT": "6380"},
+            **{"PEERS": "peers", "COPIES": "peers standbys", "PATIENCE": "3", "FILES_PORT": "6380"},
             "REDISCLI_AUTH": PASSWORD,
         }
         self._script = ["busybox", "sh", str(self.folder / SCRIPT.name)]
@@ -79,7 +81,7 @@ class RedisPod:
         with self.peers.open("a") as peers:
             peers.write(f"{self.address}\n" if is_listed else "")
         with (self.folder / "log").open("w") as log:
-            command = dying_with_parent([*self._script, "start"])
+            command = dying_with_parent([*self._script, "standby" if self._is_standby else "start"])
             self.process = subprocess.Popen(
                 command, env=self._variables, stdout=log, start_new_session=True
             )
@@ -90,7 +92,19 @@ class RedisPod:
 
     def start_and_wait(self) -> None:
         self.start()
-        soon(lambda: self.step("ready"))
+        soon(lambda: self.step("synced" if self._is_standby else "ready"))
+
+    def responds(self) -> bool:
+        return self.execute("PING") == "PONG"
+
+    def send_signal(self, number: int) -> None:
+        assert self.process
+        os.killpg(self.process.pid, number)
+
+    def delete(self) -> None:
+        self.end()
+        for file in (self.peers, self.dns):
+            file.write_text(file.read_text().replace(self.address, "").lstrip())
 
     def end(self, number: int = signal.SIGKILL) -> None:
         if self.process:
@@ -203,7 +217,9 @@ def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_unreachable(
     assert new.execute("DBSIZE") == "20000"
 
 
-def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod]) -> None:
+def test_without_a_standby_a_lost_nodes_successor_starts_empty(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
     old, new = pods
     assert old.process
     old.process.send_signal(signal.SIGSTOP)  # Connections to a lost node hang.
@@ -329,3 +345,122 @@ def test_a_replica_does_not_replace_a_master_whose_container_restarts(
     old.start_and_wait()
     old.execute("SET", "after", "its restart")
     soon(lambda: new.execute("GET", "after") == "its restart")
+
+
+Add = Callable[..., RedisPod]
+
+
+@pytest.fixture
+def add(tmp_path: Path) -> Iterator[Add]:
+    """Provide a function that starts another pod, and waits until it is ready."""
+    numbers = iter(range(3, 10))
+    with ExitStack() as cleanup:
+
+        def started(*, is_standby: bool = False) -> RedisPod:
+            pod = RedisPod(tmp_path, next(numbers), is_standby=is_standby)
+            cleanup.callback(pod.end)
+            pod.start_and_wait()
+            return pod
+
+        yield started
+
+
+def write_through(master: RedisPod, standby: RedisPod) -> None:
+    master.dns.write_text(master.address)
+    assert master.execute("SET", "writer", master.address) == "OK"
+    soon(lambda: standby.execute("GET", "writer") == master.address)
+
+
+def test_a_handover_never_promotes_the_standby(pods: tuple[RedisPod, RedisPod], add: Add) -> None:
+    old, new = pods
+    standby = add(is_standby=True)
+    with writing(old, new) as acknowledged, ThreadPoolExecutor() as pool:
+        hook = pool.submit(old.step, "stop")
+        time.sleep(1)
+        assert standby.execute("ROLE").startswith("slave")
+        new.start()
+        assert hook.result()
+        old.delete()
+    write_through(new, standby)
+    assert standby.execute("SCARD", "written") == str(len(acknowledged))
+
+
+def test_a_returning_master_does_not_overwrite_what_its_successor_wrote(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    first, second = pods
+    standby = add(is_standby=True)
+    first.send_signal(signal.SIGSTOP)
+    first.dns.write_text("")
+    second.start_and_wait()
+    write_through(second, standby)
+    second.delete()
+    first.send_signal(signal.SIGCONT)
+    third = add()
+    assert (third.execute("GET", "writer"), third.execute("DBSIZE")) == (second.address, "20001")
+    write_through(third, standby)
+
+
+def test_a_lost_standby_stops_no_write_and_is_not_copied_when_it_returns(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    old, new = pods
+    lost = add(is_standby=True)
+    lost.send_signal(signal.SIGSTOP)
+    assert old.execute("SET", "a", "b") == "OK"
+    old.execute("ACL", "SETUSER", "other", "on", "nopass")  # a user that cannot replicate
+    lost.send_signal(signal.SIGCONT)
+    lost.execute("CONFIG", "SET", "masteruser", "other")
+    old.execute("CLIENT", "KILL", "TYPE", "replica")
+    time.sleep(3)
+    write_through(old, add(is_standby=True))
+    old.delete()
+    new.start_and_wait()
+    assert new.execute("GET", "writer") == old.address
+
+
+@pytest.mark.parametrize("fault", ["is silent", "restarts"])
+def test_a_new_pod_does_not_start_empty_while_the_standby_is_away(
+    pods: tuple[RedisPod, RedisPod], add: Add, fault: str
+) -> None:
+    old, new = pods
+    standby = add(is_standby=True)
+    soon(lambda: "aof_rewrite_in_progress:0\naof_rewrite_scheduled:0" in standby.execute("INFO"))
+    old.delete()
+    standby.send_signal(signal.SIGSTOP)
+    if fault == "restarts":
+        standby.end()
+    new.start()
+    time.sleep(7)
+    assert not new.responds()
+    if fault == "restarts":
+        standby.start(is_listed=False)
+    standby.send_signal(signal.SIGCONT)
+    soon(lambda: new.execute("DBSIZE") == "20000")
+
+
+def test_a_master_with_an_unreadable_file_restarts_from_the_standby(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    pod, standby = pods[0], add(is_standby=True)
+    pod.end()
+    for file in pod.folder.glob("appendonlydir/*.incr.aof"):
+        file.write_bytes(bytes(4096))
+    pod.start_and_wait()
+    write_through(pod, standby)
+    assert standby.execute("DBSIZE") == "20001"
+
+
+def test_a_new_pod_that_loses_the_old_one_during_the_copy_uses_the_standby(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    old, new = pods
+    add(is_standby=True)
+    old.execute("CONFIG", "SET", "rdb-key-save-delay", "500")
+    new.start()
+    soon(lambda: "master_sync_in_progress:1" in new.execute("INFO", "replication"))
+    old.delete()
+    assert new.process
+    new.process.wait(60)
+    new.start_and_wait()
+    assert new.execute("DBSIZE") == "20000"

@@ -9,6 +9,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
+
 from honeydue import health
 from honeydue.alerts import heartbeat
 
@@ -43,3 +45,24 @@ def test_a_pod_keeps_restarting_only_while_its_crashes_are_recent() -> None:
     assert health.keeps_restarting(restarted(3), START)
     assert not health.keeps_restarting(restarted(2), START)
     assert not health.keeps_restarting(restarted(130), START + timedelta(minutes=10))
+
+
+@pytest.mark.parametrize(
+    ("replica", "node", "symptom"),
+    [
+        ("state=online,offset=99999000,lag=1", "b", None),
+        ("state=online,offset=99999000,lag=1", "a", "on the same node"),
+        ("state=online,offset=99999000,lag=20", "b", "lagging"),
+        ("state=online,offset=5,lag=0", "b", "lagging"),
+        ("state=wait_bgsave,offset=0,lag=0", "b", "missing"),
+    ],
+)
+def test_redis_needs_a_current_copy_on_another_node(replica: str, node: str, symptom: str) -> None:
+    pods = [
+        {"metadata": {"labels": {"app.kubernetes.io/name": name}}, "spec": {"nodeName": on}}
+        for name, on in (("redis", "a"), ("redis-standby", node))
+    ]
+    info = {"slave0": f"ip=10.42.1.5,port=6379,{replica}", "master_repl_offset": "99999999"}
+    problem = health.standby_problem(info, pods)
+    assert (problem and problem.symptom) == symptom
+    assert not (problem and problem.urgent)

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
+from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.store import read_history
 from honeydue.release.verification.observation import Verification
 from tests.support import sample
-from tests.support.program import nothing, rerun, run
+from tests.support.program import rerun, run
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, Recording
 from tests.support.releases import PASSWORD, USERS
@@ -134,6 +134,7 @@ def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Ch
         for new in run(EVERYTHING, change).all("Deployment")
         if new.inputs["spec"]["template"] != before.named(new.name).inputs["spec"]["template"]
     }
+    changed.discard("redis-standby")  # It follows redis.
     assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
 
 
@@ -153,17 +154,17 @@ def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_
         release(monkeypatch, StillFailing())
 
 
-def test_a_password_comes_before_its_route_which_keeps_its_name(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(Middlewares, "_validate", nothing)
+def test_a_password_comes_before_its_route_which_keeps_its_name() -> None:
     guarded = run(with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
-    middleware = guarded.one("Middleware")
+    middleware = next(one for one in guarded.all("Middleware") if "basicauth" in one.name)
     users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])
     assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
     assert {middleware.urn, users.urn} <= guarded.closure(route)
     assert run().named(route.name)
+    for ingress in guarded.all("networking.k8s.io/v1:Ingress"):
+        last = ingress.inputs["metadata"]["annotations"][ANNOTATION].split(",")[-1]
+        assert "-retry-" in last, "a protected path could fall through to this route"
 
 
 def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
