@@ -48,7 +48,7 @@ update: $(STAMP) ## update pinned packages, tools, images and actions, and print
 ifdef ALL
 IMAGES   := 1
 endif
-bench: IMAGES := 1
+bench drill: IMAGES := 1
 
 # These targets need Linux. On other systems, or with CONTAINER=1, they run in a container.
 IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture faults)
@@ -76,7 +76,9 @@ bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (45 minutes)
 	@$(BIN)/python -m rehearsal.tools all
 	@$(BIN)/python -m scripts.bench
 
-drill: rehearse ## rehearse recovery from a total loss and write docs/drill.md (ten minutes)
+drill: $(STAMP) ## rehearse a total loss and a silent node, and write docs/drill.md (20 minutes)
+	@$(BIN)/python -m rehearsal.tools.system rehearsal images
+	@$(BIN)/python -m rehearsal
 	@$(BIN)/python -m scripts.drill
 
 picture: rehearse ## regenerate the README's picture of a failed deploy

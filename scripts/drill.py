@@ -1,7 +1,7 @@
 """`make drill`: runs a disaster recovery drill, and writes docs/drill.md.
 
 It simulates losing every server, the Pulumi state, the laptop and the database, then recovers
-with the commands that an operator would use.
+with the commands that an operator would use. It also cuts nodes off, in a second rehearsal.
 """
 
 from __future__ import annotations
@@ -24,7 +24,11 @@ from rehearsal.environment import STACK, variables
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.images import release
 from rehearsal.lose import lose
-from rehearsal.serve import control, place
+from rehearsal.registry.service import why_not
+from rehearsal.serve import control, down, place
+from tests.e2e.setups import rehearse
+from tests.support import silent_node
+from tests.support.operator import Operator
 
 PAGE: Final = REPOSITORY / "docs" / "drill.md"
 TEXT: Final = """\
@@ -50,6 +54,13 @@ clone of this repository and the passphrase. Then `ops rebuild` and `ops databas
 Hetzner, Cloudflare, node startup and the containers were
 [simulated](architecture.md#what-is-real).
 On real servers, allow about three more minutes for installing K3s.
+
+**A silent node.** In a second rehearsal, with real containers, one node's packets were dropped.
+The other two then got 1,000 requests that each queue a task, ten a second. No command was run.
+
+| the node had | failed | slow | last failure after | acknowledged tasks lost |
+|---|---|---|---|---|
+{silent}
 """
 ROWS: Final = "SELECT n, repeat(md5(n::text), 30) AS text FROM generate_series(1, 100000) AS n"
 """Generates about 100 MB of data."""
@@ -59,6 +70,9 @@ PHASE: Final = re.compile(r" *\d+:\d\d  (.+)")
 
 def drill(home: Home) -> int:
     """Run the drill in a running rehearsal, and return the exit code."""
+    if reason := why_not():
+        sys.exit(f"error: {reason}")
+    shell = dict(os.environ)
     os.environ.update(variables(home))
     before, server = objects(), Postgres(home.root / "database")
     server.query(f"DROP TABLE IF EXISTS drill; CREATE TABLE drill AS {ROWS}")
@@ -85,12 +99,16 @@ def drill(home: Home) -> int:
     if missing := before - objects():
         print("error: objects not restored:", *sorted(missing), sep="\n  ", file=sys.stderr)
         return 1
+    sold_out = sold_out_day(home)
+    os.environ.clear()
+    os.environ.update(shell)
     text = TEXT.format(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
         cores=os.cpu_count(),
         phases="\n".join(f"| {clock(at - started_at)} | {phase} |" for at, phase in phases),
-        sold_out=sold_out_day(home),
+        sold_out=sold_out,
         objects=len(before),
+        silent=silent_nodes(home),
     )
     PAGE.write_text(text)
     print(f"Restored {len(before)} objects. Wrote docs/drill.md")
@@ -116,6 +134,30 @@ def sold_out_day(home: Home) -> str:
         f"| {clock(out_of_dns - started_at)} | the dead node is out of DNS |\n"
         f"| {clock(replaced - started_at)} | its replacement serves users |"
     )
+
+
+def silent_nodes(first: Home) -> str:
+    """Cut off a node without Redis and then the one with it, and return the table rows."""
+    down(first)  # A small machine cannot run both rehearsals.
+    rows = []
+    with tempfile.TemporaryDirectory(prefix="honeydue-drill-") as folder:
+        operator = Operator.in_folder(Path(folder))
+        try:
+            print("Starting a rehearsal with real containers", flush=True)
+            rehearse(operator, "--images")
+            silent_node.wait_for_the_standby(operator)
+            for title, service in (("Redis's standby", "redis-standby"), ("Redis", "redis")):
+                node = silent_node.node_of(operator, service)
+                print(f"Cutting off {node}, which has {title}", flush=True)
+                outage = silent_node.cut_off(operator, node)
+                silent_node.reconnect(operator, node)
+                lost = len(outage.lost(silent_node.queued_tasks(operator)))
+                cells = (title, outage.failed, outage.slow, f"{outage.last_failure:.0f} s", lost)
+                rows.append(f"| {' | '.join(map(str, cells))} |")
+                print(rows[-1], flush=True)
+        finally:
+            operator.rehearsal("reset")
+    return "\n".join(rows)
 
 
 def lose_everything(home: Home, server: Postgres) -> None:

@@ -27,7 +27,12 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
 
-_WITH_REGISTRY = ("test_browser.py", "test_miniflux.py", "test_pod_network.py")
+_WITH_REGISTRY = (
+    "test_browser.py",
+    "test_miniflux.py",
+    "test_pod_network.py",
+    "test_silent_node.py",
+)
 """These rehearsals use the same registry port, so they must run one after another."""
 
 
