@@ -218,7 +218,7 @@ class Counts(NamedTuple):
 def describe(requests: Collection[Request]) -> str:
     """Say what was seen, such as `214 requests: 0 failed, 2 slow`."""
     if not requests:
-        return "no requests"
+        return "no completed requests"
     counts = Counter(one.outcome for one in requests)
     total = "1 request" if len(requests) == 1 else f"{len(requests):,} requests"
     refused = f", {counts['refused']:,} refused" if counts["refused"] else ""

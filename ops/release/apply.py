@@ -128,7 +128,8 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
 def _failed_requests(stack: Stack, history: History, clock: Clock) -> Iterator[str]:
     with suppress(OpsError):
         seconds = (datetime.now(UTC) - clock.began).total_seconds()
-        logged = traffic.read(stack.connect(), seconds).requests
+        ended = traffic.read(stack.connect(), seconds).requests
+        logged = [one for one in ended if one.at >= clock.began]
         for name, own in traffic.by_service(logged, stack.services_of(history)).items():
             if requests.Counts.of(own).affected:
                 yield f" Since the first change, {name} had {requests.describe(own)}."

@@ -33,6 +33,7 @@ from honeydue.config import changes, messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
+from honeydue.health.comparison import most_are
 from honeydue.release.drift import Drift
 from honeydue.release.history import Origin
 from honeydue.release.planning.dangers import missed_changes
@@ -293,9 +294,14 @@ def _failing_service(
     snapshot: Snapshot, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
     pods = [pod for pod in snapshot.objects.pods if label(pod) == name and not is_terminating(pod)]
-    if requests.users_get_errors(own := traffic.served_by(pods, logged)):
-        cause = f"in the last five minutes, {requests.describe(own)}"
+    own = traffic.served_by(pods, logged)
+    cause = f"in the last five minutes, {requests.describe(own)}"
+    if requests.users_get_errors(own):
         yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
+    for outcome in ("slow", "refused"):
+        if most_are(outcome, own):  # Only a warning, because a scanner can cause this.
+            fix = f"to see them: {commands.ops('logs traefik')}"
+            yield Finding(name, f"most requests are {outcome}", "", cause, fix, critical=False)
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:

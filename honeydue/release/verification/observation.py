@@ -221,7 +221,7 @@ class Verification:
             return "Verification was skipped" if self._plan.deploys else ""
         self._choose_services()
         if not self._observations:
-            return "This revision needed no new pods, so there were none to monitor"
+            return "It needed no new pods, so there were none to observe"
         while (left := self._seconds_left()) > 0:
             names = ", ".join(self._observations)
             report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")
