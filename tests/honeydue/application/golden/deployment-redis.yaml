@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/spec-hash: 75f8620460
+    honeydue.com/spec-hash: '4184968427'
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
@@ -33,7 +33,17 @@ spec:
         app.kubernetes.io/name: redis
         app.kubernetes.io/part-of: honeydue
         honeydue.com/hands-over: 'true'
+        honeydue.com/redis-copy: 'true'
     spec:
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: redis-standby
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       automountServiceAccountToken: false
       containers:
       - command:
@@ -54,6 +64,8 @@ spec:
           value: redis.honeydue.svc.cluster.local
         - name: PEERS
           value: redis-peers.honeydue.svc.cluster.local
+        - name: COPIES
+          value: redis-copies.honeydue.svc.cluster.local
         - name: DNS_SECONDS
           value: '7'
         - name: PATIENCE
@@ -109,8 +121,8 @@ spec:
             - sh
             - /etc/redis/redis.sh
             - ready
-          failureThreshold: 60
-          periodSeconds: 5
+          failureThreshold: 300
+          periodSeconds: 1
           timeoutSeconds: 3
         volumeMounts:
         - mountPath: /data
@@ -138,6 +150,8 @@ spec:
           value: redis.honeydue.svc.cluster.local
         - name: PEERS
           value: redis-peers.honeydue.svc.cluster.local
+        - name: COPIES
+          value: redis-copies.honeydue.svc.cluster.local
         - name: DNS_SECONDS
           value: '7'
         - name: PATIENCE
@@ -191,5 +205,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-cfde9f33e7
+          name: honeydue-redis-config-5d08c1da10
         name: config
