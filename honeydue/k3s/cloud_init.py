@@ -77,6 +77,9 @@ def render(node: NodeBoot) -> str:
         # A reinstalled server gets its original key from Hetzner again, which may have been stolen.
         "allow_public_ssh_keys": False,
         "ssh_authorized_keys": [node.ssh_public_key],
+        # Hetzner's default adds `hotplug`, whose rule also matches one pod interface in 64, and
+        # then runs DHCP on the public interface. node.sh configures a late private interface.
+        "updates": {"network": {"when": ["boot-new-instance"]}},
         # Required by node.sh. The current image already includes all but the last.
         "packages": ["curl", "iptables", "openssl", "unattended-upgrades"],
         "write_files": [_entry(file) for file in files(node)],

@@ -32,7 +32,7 @@ die() {
 # The raw table is evaluated before all rules of K3s, flannel and the network policy controller, and
 # nothing else uses it. A reboot clears it, but pods only start after K3s. PREROUTING matches pods;
 # OUTPUT matches host processes and hostNetwork pods. Root is allowed until the `network` step,
-# because the tools that set up the private NIC (cloud-init's hotplug, Hetzner's scripts) may query
+# because the tools that set up the private NIC (such as Hetzner's own network scripts) may query
 # the metadata service. cloud-init fetches its own data before network-online.target, and so before
 # K3s starts. Afterwards root is blocked too, because Traefik is exposed to the internet and runs as
 # root on the host network.
@@ -99,7 +99,7 @@ find_private_interface() {
   drop_metadata OUTPUT # now block root too; see block_metadata
 }
 
-# cloud-init misses an interface that is attached while it installs packages. networkd uses the first
+# cloud-init misses an interface that is attached after it has started. networkd uses the first
 # file that matches an interface, so one that cloud-init has configured is not affected.
 configure_private_interface() {
   log "configuring the private interface with DHCP"

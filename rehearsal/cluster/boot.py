@@ -32,6 +32,7 @@ KERNEL_DEFAULTS: Final = {
     "kernel.keys.root_maxbytes": "25000000",
 }
 """The sysctls that a kubelet requires with protect-kernel-defaults (pkg/util/sysctl)."""
+NetworkEvent = Literal["boot-new-instance", "boot", "boot-legacy", "hotplug"]
 
 
 class BootError(Exception):
@@ -59,6 +60,7 @@ class CloudConfig(BaseModel):
     ssh_pwauth: bool = False
     allow_public_ssh_keys: bool = True
     ssh_authorized_keys: list[str] = []
+    updates: dict[Literal["network"], dict[Literal["when"], list[NetworkEvent]]] = {}
     packages: list[str] = []
     write_files: list[WriteFile] = []
     runcmd: list[str | list[str]] = []  # `- echo a: b` without quotes is neither

@@ -65,3 +65,7 @@ def test_the_audit_log_never_holds_a_secrets_content() -> None:
     assert about["level"] == "Metadata"
     first_with_bodies = next(i for i, r in enumerate(rules) if r["level"].startswith("Request"))
     assert rules.index(about) < first_with_bodies
+
+
+def test_a_pods_interface_cannot_trigger_cloud_inits_hotplug() -> None:
+    assert "hotplug" not in yaml.safe_load(render(AGENT))["updates"]["network"]["when"]

@@ -4,6 +4,10 @@ ssh_pwauth: false
 allow_public_ssh_keys: false
 ssh_authorized_keys:
 - ssh-ed25519 AAAA operator
+updates:
+  network:
+    when:
+    - boot-new-instance
 packages:
 - curl
 - iptables
