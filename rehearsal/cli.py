@@ -194,6 +194,18 @@ def sell_out(
 
 
 @app.command()
+def refuse_order(
+    server: Annotated[str, typer.Argument(help="The name of the server, such as honeydue-1.")],
+    late: Annotated[
+        bool, typer.Option("--late", help="Accept the order, then fail it and delete the server.")
+    ] = False,
+) -> None:
+    """Make the fake Hetzner API refuse the next order of one server."""
+    path = f"/refuse-order/{server}/{'late' if late else 'early'}"
+    serve.control(serve.place(Home.current()).hcloud, "PUT", path)
+
+
+@app.command()
 def refuse(
     vendor: Annotated[
         Literal["hcloud", "cloudflare"], typer.Argument(help="The API that will reject requests.")

@@ -18,6 +18,8 @@ Control endpoints, in addition to those in rehearsal.clouds.http:
 
     DELETE /_rehearsal/servers/<id or name>  delete a server, even if it is protected
     PUT    /_rehearsal/servers/<id>/rebuild-fails    accept the next rebuild, then fail it
+    PUT    /_rehearsal/refuse-order/<name>/early     reject the next order of that server
+    PUT    /_rehearsal/refuse-order/<name>/late      accept it, fail its action, drop the server
     PUT    /_rehearsal/sold-out/<type>/<location>    either may be `all`
     DELETE /_rehearsal/sold-out                      everything is in stock again
 """

@@ -102,14 +102,19 @@ def _give_addresses(cloud: Cloud, call: Call, server: Record, wanted: PublicNet)
         addresses.assign(call, address, server, version)
 
 
+def _delete_own_addresses(call: Call, server: Record) -> None:
+    for id_ in (str(server["ipv4"]), str(server["ipv6"])):
+        if call.state["primary_ips"].get(id_, {}).get("auto_delete"):
+            del call.state["primary_ips"][id_]
+
+
 def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
     app = cloud.app
     _declare_related_resources(cloud)
+    refusals: dict[str, str] = {}  # "early" or "late", by the name of the server
 
     def leave(call: Call, server: Record) -> Record:
-        for id_ in (str(server["ipv4"]), str(server["ipv6"])):
-            if call.state["primary_ips"].get(id_, {}).get("auto_delete"):
-                del call.state["primary_ips"][id_]
+        _delete_own_addresses(call, server)
         call.after(lambda: cloud.datacenter.destroy(server["id"]))
         return {"action": cloud.act(call, "delete_server", {"server": server})}
 
@@ -157,9 +162,20 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
             protection={"delete": False, "rebuild": False},
         )
         _give_addresses(cloud, call, server, public_net or {})
-        action, following = cloud.act(call, "create_server", {"server": server}), []
-        if start_after_create:
-            following = [cloud.act(call, "start_server", {"server": server})]
+        return deliver(call, server, start=start_after_create)
+
+    def deliver(call: Call, server: Record, *, start: bool) -> Reply:
+        refusal = refusals.pop(server["name"], "")
+        if refusal == "early":
+            raise refuse("resource_unavailable", "error during placement")
+        action, *following = (
+            cloud.act(call, command, {"server": server}, fails=bool(refusal))
+            for command in (["create_server", "start_server"] if start else ["create_server"])
+        )
+        if refusal:
+            _delete_own_addresses(call, server)
+            del call.state["servers"][str(server["id"])]
+        elif start:
             power_on(call, server)
         created = {"server": _shown(call, server), "action": action, "next_actions": following}
         return Reply({**created, "root_password": None}, 201)
@@ -223,6 +239,11 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
         server = get(call.state, "servers", call.matched["id"])
         server["rebuild_fails"] = True
         return Reply({"fails_next": server["name"]})
+
+    @app.operator("PUT", "/refuse-order/<name>/<any(early, late):when>")
+    def refuse_order(call: Call) -> Reply:
+        refusals[call.matched["name"]] = call.matched["when"]
+        return Reply({})
 
     @app.operator("PUT", "/sold-out/<server_type>/<location>")
     def sell_out(call: Call) -> Reply:
