@@ -32,7 +32,14 @@ class Offer(NamedTuple):
     size: str
 
 
+def exists(wanted: Placement, types: Sequence[ServerType]) -> bool:
+    return wanted in {
+        (kind.name, place.location.name) for kind in types for place in filled(kind.locations)
+    }
+
+
 def is_available(wanted: Placement, types: Sequence[ServerType]) -> bool:
+    """Return Hetzner's hint about its stock. An order can succeed or fail regardless."""
     return any(
         (kind.name, place.location.name) == wanted and place.available
         for kind in types

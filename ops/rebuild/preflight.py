@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from hcloud.server_types import ServerType
+
 from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.objects import filled
@@ -112,11 +114,12 @@ def _hetzner(rebuild: Rebuild) -> None:
     refuse_changed(cluster, project)
 
 
-def _cloudflare(rebuild: Rebuild) -> None:
+def _cloudflare(rebuild: Rebuild) -> Iterator[OpsError]:
     cloudflare = rebuild.stack.settings.cloudflare(optional=True)
     cloudflare.records()
     rebuild.reaches_cloudflare = True
-    tokens.require_cloudflare_permissions(cloudflare)
+    if warning := tokens.permission_warning(cloudflare, tokens.FOR_A_REBUILD):
+        yield _Advisory(warning.what, warning.fix)
 
 
 def _address(rebuild: Rebuild) -> Iterator[OpsError]:
@@ -181,13 +184,26 @@ def _capacity(rebuild: Rebuild) -> Iterator[OpsError]:
     types = rebuild.stack.settings.hetzner(optional=True).server_types()
     if rebuild.to_order:
         _apply_choice(rebuild)
-    for placement in rebuild.to_order.values():
-        if not stock.is_available(placement, types):
-            _choose_another(rebuild, placement, stock.alternatives(placement, types))
+    is_explicit = rebuild.options.server_type or rebuild.options.location
+    for placement in dict.fromkeys(rebuild.to_order.values()):
+        if stock.is_available(placement, types):
+            continue
+        offers = stock.alternatives(placement, types)
+        if not stock.exists(placement, types):
+            what = f"Hetzner does not offer {placement}"
+            raise OpsError(what, other_servers(rebuild, placement, offers))
+        if not is_explicit:
+            _choose_another(rebuild, placement, offers)
             return
+        yield _Advisory(f"{placement} is listed as unavailable, so the order may fail")
+    if rebuild.options.dry_run:
+        yield from _future_shortages(rebuild, types)
+
+
+def _future_shortages(rebuild: Rebuild, types: Sequence[ServerType]) -> Iterator[OpsError]:
     cluster = rebuild.settings.cluster
     in_use = {Placement(node.server_type, cluster.location_of(node)) for node in cluster.nodes}
-    for placement in sorted(in_use) if rebuild.options.dry_run else ():
+    for placement in sorted(in_use):
         if not stock.is_available(placement, types):
             offers = aligned(_offer_rows(rebuild, placement, stock.alternatives(placement, types)))
             what = f"{placement} is unavailable. If a server were lost, you could order:"
@@ -213,7 +229,7 @@ def _apply_choice(rebuild: Rebuild) -> None:
 def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> None:
     """Prompt for an alternative server type or location. Raises OpsError if none is chosen."""
     options = rebuild.options
-    what = f"{wanted} is unavailable"
+    what = f"{wanted} is listed as unavailable"
     if offers and sys.stdin.isatty() and not (options.yes or options.dry_run):
         numbered = dict(enumerate(_offer_rows(rebuild, wanted, offers), start=1))
         table = aligned([(f"  {number}", *row) for number, row in numbered.items()])
@@ -222,7 +238,8 @@ def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]
             rebuild.options = replace(options, **offers[number - 1].placement._asdict())
             _apply_choice(rebuild)
             return
-    raise OpsError(what, other_servers(rebuild, wanted, offers))
+    anyway = f"To order it anyway: {rebuild.command(server_type=wanted.server_type)}"
+    raise OpsError(what, f"{other_servers(rebuild, wanted, offers)}\n       {anyway}")
 
 
 def other_servers(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> str:

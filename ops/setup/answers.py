@@ -23,7 +23,7 @@ from honeydue.config.preset import Variable
 from honeydue.config.validators import Check
 from honeydue.errors import RefusedError, UnreachableError
 from ops.pulumi.stack import Stack
-from ops.terminal import ask, choose
+from ops.terminal import ask, choose, say
 from ops.vendors import firewall, tokens
 
 
@@ -65,7 +65,7 @@ def hetzner_token() -> str:
 
 
 def cloudflare_token() -> str:
-    """Prompt for a Cloudflare API token, and verify its permissions."""
+    """Prompt for a Cloudflare API token, and verify that it can read a zone."""
 
     def check(token: str) -> str:
         rule(CloudflareToken)(token)
@@ -75,9 +75,6 @@ def cloudflare_token() -> str:
             raise ValueError("is not a valid Cloudflare token") from None
         if not zones:
             raise ValueError("has no access to any zone: grant it Zone Read on your zone")
-        cloudflare = Cloudflare(token, next(iter(zones.values())))
-        if missing := cloudflare.missing_permissions():
-            raise ValueError(f"is missing the permission {', '.join(missing)}")
         return token
 
     question = (
@@ -94,6 +91,9 @@ def zone_id(stack: Stack) -> str:
     domain = choose("Which domain should this stack use?", zones, settings.zone)
     stack.settings.set("honeydue:dns.zone", domain)
     print(f"  honeydue:dns.zone  {domain}")
+    cloudflare = Cloudflare(settings.cloudflare_token, zones[domain])
+    if warning := tokens.permission_warning(cloudflare, tokens.PERMISSIONS):
+        say(f"warning: {warning}", "yellow")
     keep_encryption(stack, zones[domain])
     return zones[domain]
 

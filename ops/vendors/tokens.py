@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 from honeydue.clients.cloudflare import TOKENS, Cloudflare
@@ -14,11 +15,15 @@ PERMISSIONS: Final = (
     "Zone WAF Edit",
 )
 """The permissions that the Cloudflare token needs."""
+FOR_A_REBUILD: Final = ("DNS Edit", "SSL and Certificates Edit")
 
 
-def require_cloudflare_permissions(cloudflare: Cloudflare) -> None:
-    """Raise OpsError if the Cloudflare token cannot edit DNS records or certificates."""
-    missing = {*cloudflare.missing_permissions()} & {"DNS Edit", "SSL and Certificates Edit"}
-    if missing:
-        what = f"the Cloudflare token is missing the permission {', '.join(sorted(missing))}"
-        raise OpsError(what, f"add it at {TOKENS}")
+def permission_warning(cloudflare: Cloudflare, needed: Collection[str]) -> OpsError | None:
+    """Return a warning if the Cloudflare token appears to be missing a `needed` permission.
+
+    It must not block anything: Cloudflare may reject our empty probe, but allow the real request.
+    """
+    if missing := [one for one in cloudflare.missing_permissions() if one in needed]:
+        what = f"honeydue:cloudflareToken may be missing the permission {', '.join(missing)}"
+        return OpsError(what, f"check the token's permissions at {TOKENS}")
+    return None

@@ -160,17 +160,19 @@ def test_the_hetzner_token_must_be_valid_and_have_write_access(
     assert hetzner.app.store.snapshot() == before
 
 
-def test_init_lists_each_missing_cloudflare_permission(
+def test_init_only_warns_of_each_missing_cloudflare_permission(
     cloudflare: FakeCloudflare, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cloudflare.app.store.snapshot()
     for path in ("/zones/*/dns_records", "/certificates"):
         inject(cloudflare.app, Fault("status", path=path, status=403, code="10000"))
-    answer("y" * 40, CLOUDFLARE, CLOUDFLARE)
-    assert answers.cloudflare_token() == CLOUDFLARE
+    answer("y" * 40, CLOUDFLARE)
+    stack = mock.Mock()
+    stack.settings.cloudflare_token = answers.cloudflare_token()
+    assert answers.zone_id(stack) in ZONES
     output = capsys.readouterr().out
     assert "not a valid Cloudflare token" in output
-    assert "is missing the permission DNS Edit, SSL and Certificates Edit" in output
+    assert "may be missing the permission DNS Edit, SSL and Certificates Edit" in output
     assert cloudflare.app.store.snapshot() == before
 
 
