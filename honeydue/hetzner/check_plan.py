@@ -19,9 +19,9 @@ from honeydue.clients import state
 from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import is_known
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.cluster import ClusterSettings, NodeSettings
 from honeydue.config.operation import is_rebuild, is_rollback
-from honeydue.errors import NodeError, OpsError
+from honeydue.errors import FIX, NodeError, OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
@@ -84,7 +84,10 @@ async def check(
     """Run all preview checks on the servers. Raise NodeError if one fails."""
     if not await is_known(pki.password):
         refuse_new_keys(project, pulumi.get_stack())
-    refuse_changed(cluster, project)
+    refuse_changed(cluster, project, can_replace=not outage.is_creation_unfinished())
+    if not is_rebuild():  # A rebuild corrects both.
+        refuse_stranded_addresses(cluster, project)
+        refuse_vanished(project)
     await describe_new(cluster, k3s, project, hetzner)
 
 
@@ -104,33 +107,76 @@ def refuse_new_keys(project: Project, stack: str) -> None:
         )
 
 
-def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
+def refuse_changed(cluster: ClusterSettings, project: Project, *, can_replace: bool = True) -> None:
     """Raise NodeError if the config changes an existing server's role, type or location.
 
     Hetzner powers a server off to change its type, and primary IPs are bound to their location.
+    `can_replace` is False if there is no cluster yet that a replacement could join.
     """
     numbers = count(max(node.number for node in cluster.nodes) + 1)
     errors = []
-    for node in cluster.nodes:
-        if server := project.ours.get(node.name):
-            values = {
-                "role": (filled(server.labels)["role"], node.role),
-                "serverType": (filled(server.server_type).name, node.server_type),
-                "location": (filled(server.location).name, cluster.location_of(node)),
-            }
-            if changes := [
-                f"the {setting} of {node.name} cannot be changed from {old} to {new}"
-                for setting, (old, new) in values.items()
-                if old != new
-            ]:
-                errors.append(
-                    f"{'; '.join(changes)}\n"
-                    f"  fix: rename the node to {cluster.name}-{next(numbers)} in the config. A "
-                    f"new server will join, and then {node.name} will be removed. To keep the "
-                    "server instead, restore its current values in honeydue:cluster.nodes"
-                )
+    for index, node in enumerate(cluster.nodes):
+        if not (changes := _changes(cluster, node, project)):
+            continue
+        what = "; ".join(
+            f"the {setting} of {node.name} cannot be changed from {old} to {new}"
+            for setting, old, new in changes
+        )
+        if can_replace:
+            fix = (
+                f"rename the node to {cluster.name}-{next(numbers)} in the config. A "
+                f"new server will join, and then {node.name} will be removed. To keep the "
+                "server instead, restore its current values in honeydue:cluster.nodes"
+            )
+        else:
+            fix = "keep this server until the cluster runs: " + " && ".join(
+                commands.pulumi(f"config set --path 'honeydue:cluster.nodes[{index}].{key}' {old}")
+                for key, old, _ in changes
+            )
+        errors.append(what + FIX + fix)
     if errors:
         raise NodeError("\n\n".join(errors))
+
+
+def _changes(
+    cluster: ClusterSettings, node: NodeSettings, project: Project
+) -> list[tuple[str, str | None, str]]:
+    """Return the name, old value and new value of each setting that differs from the server."""
+    if not (server := project.ours.get(node.name)):
+        return []
+    values: list[tuple[str, str | None, str]] = [
+        ("role", filled(server.labels)["role"], node.role),
+        ("serverType", filled(server.server_type).name, node.server_type),
+        ("location", filled(server.location).name, cluster.location_of(node)),
+    ]
+    return [(setting, old, new) for setting, old, new in values if old != new]
+
+
+def refuse_stranded_addresses(cluster: ClusterSettings, project: Project) -> None:
+    """Raise NodeError if a new node already has primary IPs in another location."""
+    delivered = {*project.names, *outage.joined_servers(state.resources())}
+    wanted = {one.name: cluster.location_of(one) for one in cluster.nodes}
+    for address in state.of_type(":PrimaryIp"):
+        name, old = address["name"].rpartition("-")[0], address.get("location")
+        if name not in delivered and wanted.get(name, old) != old:
+            raise NodeError(
+                f"the location of {name} in honeydue:cluster is {wanted[name]}, but an earlier run "
+                f"created its primary IPs in {old}, and they cannot move",
+                f"to replace them and order the server: {commands.ops('rebuild')}",
+            )
+
+
+def refuse_vanished(project: Project) -> None:
+    """Raise NodeError if Pulumi's state has a server that disappeared before it joined.
+
+    The provider records a server as soon as Hetzner accepts the order, which can still fail.
+    """
+    if names := ", ".join(sorted(outage.not_joined() - project.names)):
+        raise NodeError(
+            f"Pulumi's state contains {names}, but Hetzner has no such server. Its order failed "
+            "after it was accepted, or it was deleted before it joined the cluster",
+            commands.ops("repair"),
+        )
 
 
 async def describe_new(
@@ -174,8 +220,9 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[ServerType])
             offers = stock.alternatives(stock.Placement(*placement), types)
             listed = ", ".join(f"{one.placement} ({one.price:.2f} a month)" for one in offers)
             yield (
-                f"{stock.Placement(*placement)} is unavailable for {name}\n"
-                f"  fix: set another serverType or location: {listed or 'none is available now'}"
+                f"{stock.Placement(*placement)} is listed as unavailable for {name}\n"
+                "  fix: if the order fails, set another serverType or location for that node: "
+                f"{listed or 'none is available now'}"
             )
 
 

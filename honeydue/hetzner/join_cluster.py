@@ -41,12 +41,24 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
     """Return True if a K3s cluster already exists, in which case all new servers must join it.
 
     If Hetzner's servers could not be listed (`project` is None), assume that the cluster exists.
+
+    Managers that an unfinished first run has left behind are still waiting for the bootstrap node.
+    If they did form a cluster, that node joins it, because node.sh tries every manager first.
     """
     if outage.is_rebuild_unfinished(state.resources()):
         return False
     if project is None:
         return True
-    return bool(project.managers.keys() - {cluster.bootstrap_node.name})
+    others = project.managers.keys() - {cluster.bootstrap_node.name}
+    if outage.is_creation_unfinished():
+        others -= {node.name for node in cluster.managers} - _ordered_to_bootstrap()
+    return bool(others)
+
+
+def _ordered_to_bootstrap() -> set[str]:
+    """Return the servers that were created as the bootstrap node, whatever the config says now."""
+    inputs = (entry["inputs"] for entry in state.resources())
+    return {one["name"] for one in inputs if "FOUNDER=true\n" in one.get("userData", "")}
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
@@ -184,7 +196,9 @@ async def _wait_for_new(
     ages = {name: _age(server) for name, server in servers.items()}
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
-        await asyncio.to_thread(_wait, api, [*new], left, agent_key)
+        # In a resumed first run, older servers could not join before the bootstrap node existed.
+        awaited = names if outage.is_creation_unfinished() else [*new]
+        await asyncio.to_thread(_wait, api, awaited, left, agent_key)
 
 
 async def reinstall(

@@ -45,6 +45,15 @@ def joined_servers(resources: Iterable[state.Entry]) -> dict[str, str]:
     return joined if isinstance(joined, dict) else {}
 
 
+def is_creation_unfinished() -> bool:
+    """Return True if the first `pulumi up` stopped before its nodes had joined the cluster.
+
+    The state then has the cluster's keys, unlike a lost one, but nothing that follows the servers.
+    """
+    is_used = joined_servers(state.resources()) or state.objects() or state.of_type(":DnsRecord")
+    return bool(state.of_type(":PrivateKey")) and not is_used
+
+
 def _outputs(resources: Iterable[state.Entry]) -> dict[str, Any]:
     return next((one.get("outputs") or {} for one in resources if one["type"] == NODES), {})
 
@@ -100,12 +109,13 @@ def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
         with suppress(UnreachableError):
             parked -= {name for name, node in Cluster(kubeconfig).nodes().items() if node.ready}
     if is_rebuild():  # It waits for new servers before it updates DNS.
-        parked -= _not_joined()
+        parked -= not_joined()
     down = parked | skipped_servers(cluster).keys()
     return down if any(node.name not in down for node in cluster.nodes) else set()
 
 
-def _not_joined() -> set[str]:
+def not_joined() -> set[str]:
+    """Return the names of the servers in Pulumi's state that have not joined the cluster."""
     joined = joined_servers(state.resources()).values()
     servers = (one for one in state.resources() if one["type"].endswith("server:Server"))
     return {one["outputs"]["name"] for one in servers if one["id"] not in joined}

@@ -19,11 +19,15 @@ from honeydue.clients.kubernetes import NAME
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
+from honeydue.k3s.cloud_init import render
 from tests.support import sample
+from tests.support.boots import boot
 from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
 from tests.support.hetzner_cloud import BASE, Running
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
+SERVER = "hcloud:index/server:Server"
+KEY = ("tls:index/privateKey:PrivateKey", {"algorithm": "ECDSA"})
 
 
 @pytest.fixture
@@ -42,7 +46,10 @@ def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeClust
 
 
 def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
-    entries = [{"type": type_, "outputs": outputs} for type_, outputs in resources]
+    entries = [
+        {"type": type_, "id": values.get("name"), "inputs": values, "outputs": values}
+        for type_, values in resources
+    ]
     monkeypatch.setattr(state, "resources", lambda: entries)
 
 
@@ -102,16 +109,16 @@ def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) ->
     types = client().server_types()
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
     (shortage,) = check_plan.sold_out(wanted, types)
-    assert "cx33 in nbg1 is unavailable for honeydue-4" in shortage
+    assert "cx33 in nbg1 is listed as unavailable for honeydue-4" in shortage
     assert "cx43 in nbg1 (15.99 a month)" in shortage
     assert "cx32" not in shortage, "it ends soon"
     pricing = client().pricing()
     assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
 
-def check(*, keys_known: bool) -> None:
+def check(*changes: sample.Change, keys_known: bool) -> None:
     password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
-    settings, pki = sample.settings(), mock.Mock(password=password)
+    settings, pki = sample.settings(*changes), mock.Mock(password=password)
     with mock.patch.object(pulumi, "get_stack", return_value="prod"):
         asyncio.run(check_plan.check(project(), settings.cluster, settings.k3s, pki, client()))
 
@@ -120,7 +127,8 @@ def check(*, keys_known: bool) -> None:
 def test_a_lost_server_has_no_price_because_up_does_not_create_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES[1:]))
+    joined = ("honeydue:hetzner:Nodes", {"joined": {name: name for name in NODES[1:]}})
+    state_has(monkeypatch, joined, *((SERVER, {"name": name}) for name in NODES[1:]))
     with mock.patch.object(pulumi.log, "info") as info:
         check(keys_known=True)
     assert "EUR 8.99 a month" in info.call_args.args[0]
@@ -136,6 +144,31 @@ def test_new_keys_are_refused_when_the_cluster_exists(
     check(keys_known=True)
     with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: ops status"):
         check(keys_known=False)
+
+
+def test_a_new_location_in_an_unfinished_first_run_gets_the_commands_that_apply_it(
+    hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make(hetzner, "honeydue-2")
+    address = ("hcloud:index/primaryIp:PrimaryIp", {"name": "honeydue-1-ipv4", "location": "nbg1"})
+    state_has(monkeypatch, KEY, address)
+    check(keys_known=True)
+    with pytest.raises(NodeError, match=r"config set .*nodes\[1\].location' nbg1"):
+        check(sample.config("cluster.location", "fsn1"), keys_known=True)
+    moved = sample.config("cluster.nodes.0.location", "fsn1")
+    with pytest.raises(NodeError, match=r"location of honeydue-1 .* nbg1.*\n.*ops rebuild"):
+        check(moved, keys_known=True)
+    monkeypatch.setattr(check_plan, "is_rebuild", lambda: True)
+    check(moved, keys_known=True)
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_a_server_that_vanished_before_it_joined_needs_a_repair(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    state_has(monkeypatch, KEY, (SERVER, {"name": "honeydue-1"}))
+    with pytest.raises(NodeError, match=r"honeydue-1.*\n.*ops repair"):
+        check(keys_known=True)
 
 
 # --- joining ---
@@ -160,6 +193,39 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
     make(hetzner, "honeydue-4", role="agent")
     assert not exists(), "so `ops rebuild` founds a new one"
     assert exists(nodes(5)), "the only manager is replaced by another one"
+
+
+@pytest.mark.parametrize(
+    ("resources", "exists"),
+    [
+        ([KEY], False),
+        ([], True),  # a lost state
+        ([KEY, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "2"}})], True),
+        ([KEY, ("kubernetes:core/v1:Namespace", {})], True),
+        ([KEY, ("cloudflare:index/dnsRecord:DnsRecord", {})], True),
+        ([KEY, (SERVER, {"name": "honeydue-2", "userData": render(boot(1))})], True),
+        ([KEY, (SERVER, {"name": "honeydue-2", "userData": render(boot(2))})], False),
+    ],
+)
+def test_a_late_first_node_bootstraps_only_if_nothing_suggests_a_cluster(
+    hetzner: Running, monkeypatch: pytest.MonkeyPatch, resources: list[Any], exists: bool
+) -> None:
+    make(hetzner, "honeydue-2")
+    state_has(monkeypatch, *resources)
+    assert join_cluster.cluster_exists(sample.settings().cluster, project()) == exists
+    assert join_cluster.cluster_exists(sample.settings(nodes(5)).cluster, project())
+
+
+def test_a_resumed_first_run_also_waits_for_its_old_servers(
+    fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = str(project().ours["honeydue-2"].id)
+    with hetzner.cloud.app.store.transaction() as stored:
+        stored["servers"][old]["created"] = "2026-01-01T00:00:00+00:00"
+    fake_cluster.health["honeydue-2"] = NO_RESPONSE
+    state_has(monkeypatch, KEY)
+    with pytest.raises(NodeError, match="honeydue-2: no response"):
+        wait(fake_cluster)
 
 
 def test_lost_node_is_removed_before_its_successor_joins(

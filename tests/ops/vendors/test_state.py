@@ -13,6 +13,7 @@ from honeydue.errors import OpsError
 from ops.pulumi.engine import Engine
 from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
+from rehearsal.serve import control, place
 from tests.support.lab import FAILURES, Lab
 
 pytestmark = pytest.mark.long
@@ -79,3 +80,19 @@ def test_repair_uses_the_configured_tokens_when_the_old_ones_are_revoked(deploye
     assert "unable to authenticate" in deployed.pulumi("refresh", "--yes", f"--stack={STACK}")[1]
     complete_state(deployed.stack)
     assert not deployed.differences()
+
+
+@pytest.mark.parametrize("when", ["early", "late"])
+def test_a_first_up_resumes_after_a_refused_order(lab: Lab, when: str) -> None:
+    control(place(lab.home).hcloud, "PUT", f"/refuse-order/honeydue-1/{when}")
+    assert lab.up()[0]
+    if when == "late":
+        assert len(lab.differences()) == 1
+        code, output = lab.pulumi("preview", f"--stack={STACK}")
+        assert (bool(code), "ops repair" in output) == (True, True), output
+        complete_state(lab.stack)
+    assert lab.up()[0] == 0
+    servers = lab.hetzner.app.store.snapshot()["servers"].values()
+    bootstraps = {one["name"]: "FOUNDER=true\n" in one["user_data"] for one in servers}
+    assert bootstraps == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
+    assert not lab.differences()
