@@ -6,6 +6,8 @@ import re
 import secrets
 import shlex
 import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 import httpx
@@ -14,12 +16,13 @@ import yaml
 
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import REPOSITORY, Home
-from tests.support.operator import OPS, STACK_FILE, Operator
+from tests.support.operator import OPS, STACK_FILE, CommandResult, Operator
 from tests.support.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 API, OTHER = "api.honeydue.test", "api-staging.honeydue.test"
+FIRST, UP = "honeydue-trial-1", "pulumi up --stack trial"
 RESOURCES = ("servers", "networks", "firewalls", "primary_ips", "ssh_keys", "placement_groups")
 
 
@@ -67,9 +70,66 @@ def accounts(operator: Operator) -> object:
     return [hetzner[kind] for kind in RESOURCES], zone
 
 
-@pytest.mark.parametrize("nodes", [3, 1])
+@dataclass(frozen=True)
+class Trial:
+    """The operator's shell during docs/trial.md."""
+
+    operator: Operator
+    shell: dict[str, str]
+
+    def paste(self, command: str) -> CommandResult:
+        words = shlex.split(re.sub(r"\bops\b", shlex.join(OPS), command))
+        words += [] if {"init", "status", "config"} & {*words} else ["--yes"]
+        result = self.operator.run("env", *words, typed=f"{'h' * 64}\n{'c' * 40}\n", **self.shell)
+        print(f"$ {command}\n{result.text[-2500:]}")
+        return result
+
+    def configure(self, arguments: str) -> None:
+        assert self.paste(f"pulumi config {arguments} --stack trial --path").code == 0
+
+    def fail_to_order(self, *options: str) -> None:
+        assert self.operator.rehearsal("refuse-order", FIRST, *options).code == 0
+        assert self.paste(UP).code
+        assert FIRST not in self.operator.servers()
+
+    def follow_the_preview(self) -> None:
+        result = self.paste(UP)
+        fix = re.search(r"(?s)error: .*?fix: [^\n]*?(PULUMI_STACK=trial ops \w+)", result.text)
+        assert fix
+        assert self.paste(fix[1]).code == 0
+
+    def use_the_console(self, expected: str) -> bool:
+        """Cause the failure that the page expects next, and return whether there is one."""
+        name, _, symptom = expected.partition(": ")
+        if symptom == "lost":
+            self.operator.rehearsal("lose", "server", name)
+        elif symptom == "off":
+            endpoint = self.operator.rehearsal_environment()["HCLOUD_ENDPOINT"]
+            url = f"{endpoint}/servers/{self.operator.servers()[name]['id']}/actions/poweroff"
+            httpx.post(url, headers={"Authorization": "Bearer any"}, timeout=60).raise_for_status()
+        return symptom in ("lost", "off")
+
+
+def refused_early_then_late(trial: Trial) -> None:
+    trial.fail_to_order()
+    trial.fail_to_order("--late")
+    trial.follow_the_preview()
+    result = trial.paste(UP)
+    assert (result.code, "Production runs revision" in result.text) == (0, True)
+
+
+def one_node_refused_then_moved(trial: Trial) -> None:
+    for _ in range(2):
+        trial.configure("rm honeydue:cluster.nodes[1]")
+    trial.fail_to_order()
+    trial.configure("set honeydue:cluster.nodes[0].location fsn1")
+    trial.follow_the_preview()
+    assert trial.operator.servers()[FIRST]["location"]["name"] == "fsn1"
+
+
+@pytest.mark.parametrize("first_up", [refused_early_then_late, one_node_refused_then_moved])
 def test_the_trial_works_and_leaves_production_as_it_was(
-    operator: Operator, user: User, tmp_path: Path, nodes: int
+    operator: Operator, user: User, tmp_path: Path, first_up: Callable[[Trial], None]
 ) -> None:
     """Run each command in docs/trial.md."""
     (tmp_path / ".ssh").mkdir()
@@ -83,20 +143,17 @@ def test_the_trial_works_and_leaves_production_as_it_was(
         for setting, value in (("ssl", "full"), ("min_tls_version", "1.1")):  # not our defaults
             cloudflare.patch(f"/settings/{setting}", json={"value": value}).raise_for_status()
     shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(32)}
-    before = accounts(operator)
+    trial, before = Trial(operator, shell), accounts(operator)
     steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (REPOSITORY / "docs/trial.md").read_text())
     with user.requesting_continuously() as responses:
         for command, expected in steps:
-            if is_lost := expected.endswith(": lost"):
-                operator.rehearsal("lose", "server", expected.partition(":")[0])
-            words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
-            words += [] if {"init", "status", "config"} & {*words} else ["--yes"]
-            result = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
-            print(f"$ {command}\n{result.text[-2500:]}")
-            assert (result.code, expected in result.text) == (int(is_lost), True)
-            for _ in range(3 - nodes) if "init" in words else ():
-                remove = ("config", "rm", "--stack=trial", "--path", "honeydue:cluster.nodes[1]")
-                operator.must("pulumi", *remove, **shell)
+            if expected == "Production runs revision 1":
+                first_up(trial)
+                continue
+            is_unhealthy = trial.use_the_console(expected)
+            result = trial.paste(command)
+            text = re.sub(r"(?<=revision )\d+", "", expected)  # A failed run takes a number too.
+            assert (result.code, text in result.text) == (int(is_unhealthy), True)
     assert {status for _, status in responses} == {200}
     assert accounts(operator) == before
     assert operator.changes() == {}
