@@ -21,9 +21,10 @@ ON       = $(if $(STACK),--stack $(STACK))
 help: ## list the available targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-setup: $(VENV)/.operator ## create the virtualenv and install the ops command
+setup: $(VENV)/.operator ## create the virtualenv and install the ops and pulumi commands
+	@$(BIN)/python -m scripts.install_pulumi
 
-setup-rehearsal: $(STAMP) ## like setup, plus the packages for python -m rehearsal
+setup-rehearsal: $(STAMP) ## create the virtualenv, with ops and the packages for python -m rehearsal
 
 # The rehearsal and the tests add their packages to the same virtualenv.
 $(VENV)/.operator: ops/requirements.lock
