@@ -21,7 +21,7 @@ def main() -> int:
     atexit.register(gc.freeze)
 
     # Pulumi's gRPC runs in this process. On macOS its fork handlers write to or close the pipes of
-    # our subprocesses (grpc issues 19208 and 37642). gRPC reads this variable on import.
+    # the Automation API's subprocesses (grpc issues 19208 and 37642). gRPC reads this on import.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
     try:

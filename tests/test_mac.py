@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
+from unittest import mock
 
 import pytest
 
@@ -148,3 +149,12 @@ def test_grpc_does_not_interfere_with_subprocesses() -> None:
         cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True,
     )  # fmt: skip
     assert done.stderr == ""
+
+
+def test_tools_start_without_a_fork() -> None:
+    """Under plain `pulumi up`, gRPC's fork handlers cannot be disabled."""
+    with mock.patch("os.posix_spawn", wraps=os.posix_spawn) as spawn:
+        assert processes.run("cat", stdin="text").stdout == "text"
+        with processes.started("true", variables={}, stderr=subprocess.PIPE) as process:
+            assert process.wait() == 0
+    assert spawn.call_count == 2

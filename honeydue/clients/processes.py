@@ -1,4 +1,10 @@
-"""Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets."""
+"""Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets.
+
+They must start without fork(), whose gRPC handlers can abort the child on macOS (grpc/grpc#43062).
+Under plain `pulumi up`, gRPC is imported before we could disable them. Python uses posix_spawn()
+instead if it gets the executable's path, `close_fds=False` and no `cwd`. The files that Python
+opens are still not inherited (PEP 446).
+"""
 
 from __future__ import annotations
 
@@ -18,7 +24,6 @@ def run(
     tool: str,
     *arguments: str,
     stdin: str | bytes | None = None,
-    folder: Path | None = None,
     variables: Mapping[str, str] | None = None,
     timeout: float | None = None,
 ) -> subprocess.CompletedProcess[Any]:
@@ -27,12 +32,12 @@ def run(
     `variables` are added to the tool's environment. Raises OpsError if the tool is not installed,
     and TimeoutExpired after `timeout` seconds.
     """
-    require(tool)
     with waiting_for(tool):
         return subprocess.run(
             [tool, *arguments],
             input=stdin,
-            cwd=folder,
+            executable=require(tool),
+            close_fds=False,
             env=environment(tool, **variables or {}),
             timeout=timeout,
             text=not isinstance(stdin, bytes),
@@ -46,16 +51,22 @@ def started(
     tool: str, *arguments: str, variables: Mapping[str, str], **streams: Any
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Run a tool until the `with` block exits. `streams` sets `stdin`, `stdout` and `stderr`."""
-    require(tool)
     command = [tool, *arguments]
-    with subprocess.Popen(command, env=environment(tool, **variables), **streams) as process:
+    with subprocess.Popen(
+        command,
+        executable=require(tool),
+        close_fds=False,
+        env=environment(tool, **variables),
+        **streams,
+    ) as process:
         try:
             yield process
         finally:
             process.terminate()
 
 
-def require(tool: str) -> None:
-    """Raise OpsError with installation instructions if the tool is not on the PATH."""
-    if not shutil.which(tool):
-        raise OpsError(f"`{tool}` is not on the PATH", install(tool))
+def require(tool: str) -> Path:
+    """Return the tool's absolute path, or raise OpsError with installation instructions."""
+    if found := shutil.which(tool):
+        return Path(found).absolute()
+    raise OpsError(f"`{tool}` is not on the PATH", install(tool))

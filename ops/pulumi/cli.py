@@ -69,4 +69,4 @@ def selected_stack(folder: Path) -> str:
 def _pulumi(
     folder: Path, *arguments: str, stdin: str | None = None
 ) -> subprocess.CompletedProcess[str]:
-    return processes.run("pulumi", *arguments, "--non-interactive", stdin=stdin, folder=folder)
+    return processes.run("pulumi", *arguments, "--non-interactive", f"--cwd={folder}", stdin=stdin)
