@@ -16,6 +16,7 @@ from typing import Final
 
 # These are environment variables so that the program and its builds inherit them from `ops`.
 STACK: Final = "HONEYDUE_ADVICE_STACK"
+FULL_NAME: Final = "HONEYDUE_ADVICE_FULL_NAME"
 DIRECTORY: Final = "HONEYDUE_ADVICE_DIRECTORY"
 
 
@@ -39,6 +40,12 @@ class Shell:
         if self.directory and tool != "ops":  # `ops` finds the project by itself.
             words += ["-C", shlex.quote(self.directory)]
         return " ".join([*words, arguments])
+
+
+def full_name(stack: str) -> str:
+    """Return the value for `--stack`: the name with its organization, if that is known."""
+    known = os.environ.get(FULL_NAME, "")
+    return known if known.endswith(f"/{stack}") else stack
 
 
 def ops(arguments: str) -> str:

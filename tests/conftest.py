@@ -52,8 +52,10 @@ def _allow_overrides() -> Iterator[None]:
 def _plain_advice() -> Iterator[None]:
     """Reset the stack for suggested commands, which an in-process run may have set."""
     os.environ.pop(commands.STACK, None)
+    os.environ.pop(commands.FULL_NAME, None)
     yield
     os.environ.pop(commands.STACK, None)
+    os.environ.pop(commands.FULL_NAME, None)
 
 
 @pytest.fixture(autouse=True)

@@ -111,7 +111,7 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Left
     already has a rate limit ruleset that is empty or named after this cluster. An interrupted run
     probably created that ruleset without recording it in Pulumi's state.
     """
-    disable = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
+    disable = f"pulumi config set -s {commands.full_name(stack)} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
     if denied:
         return f"{denied}\n  To disable the rate limit instead: {disable}"
@@ -137,7 +137,7 @@ def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
             f"{denied}\n  If it already has that permission, create a team "
             "on the free plan at "
             "https://one.dash.cloudflare.com\n  To disable the login instead: "
-            f"pulumi config rm -s {stack} --path honeydue:dns.adminEmails"
+            f"pulumi config rm -s {commands.full_name(stack)} --path honeydue:dns.adminEmails"
         )
     return LEFTOVER if application else ""
 

@@ -93,7 +93,8 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
     if suggestion == REMOVE:
         fix = _remove(place, stack)
     elif isinstance(suggestion, Advice):
-        fix = suggestion.replace("{stack}", stack)
+        fix = re.sub(r"(-s|--stack) \{stack}", rf"\1 {commands.full_name(stack)}", suggestion)
+        fix = fix.replace("{stack}", stack)
     elif names[1:] and names[0] in _VARIABLES:
         fix = _set_variable(place, suggestion, stack)
     elif names[1:] and names[0] == "services":
@@ -178,7 +179,7 @@ def _set_field(place: Place, field: FieldInfo, suggestion: str, stack: str) -> s
 
 
 def _remove(place: Place, stack: str) -> str:
-    return f"pulumi config rm -s {stack} {_quoted(place)}"
+    return f"pulumi config rm -s {commands.full_name(stack)} {_quoted(place)}"
 
 
 def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
@@ -187,7 +188,7 @@ def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
     `value` may also be a redirection (`< ca.pem`) or the start of a pipeline (`openssl … |`).
     """
     option = " --secret" if secret else ""
-    command = f"pulumi config set -s {stack}{option} {_quoted(place)}"
+    command = f"pulumi config set -s {commands.full_name(stack)}{option} {_quoted(place)}"
     return f"{value} {command}" if value.endswith("|") else f"{command} {value}".strip()
 
 

@@ -11,10 +11,17 @@ from typing import Final
 
 PRODUCTION: Final = "prod"
 TRIAL: Final = "trial"
+DIY_ORGANIZATION: Final = "organization"
+"""The only organization of every backend other than Pulumi Cloud."""
 APPLICATION: Final = "honeydue"
 OUTSIDE_ZONE: Final = "is not in the zone {zone}"
 SCHEMA_COMMENT: Final = "# yaml-language-server: $schema=docs/reference/stack.schema.json"
 """The first line of a stack file. It enables completion and validation in editors."""
+
+
+def short_name(full_name: str) -> str:
+    """Return `prod` for `prod`, `acme/prod` and `acme/honeydue/prod`, like `pulumi.get_stack()`."""
+    return full_name.rpartition("/")[2]
 
 
 def cluster(stack: str) -> str:

@@ -103,7 +103,7 @@ def refuse_new_keys(project: Project, stack: str) -> None:
             f"this plan would generate new keys for the cluster on {servers}, which would lock "
             "you out of it. Either you are logged in to the wrong Pulumi backend, or the Pulumi "
             "state was lost",
-            f"ops status --stack {stack}",
+            f"ops status --stack {commands.full_name(stack)}",
         )
 
 

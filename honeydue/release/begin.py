@@ -116,8 +116,11 @@ def _name_the_stack_in_advice(stack: str) -> None:
 
     After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
     """
-    if stack != os.environ.get("PULUMI_STACK", stacks.PRODUCTION):
-        os.environ.setdefault(commands.STACK, stack)
+    organization = pulumi.get_organization()
+    if organization and organization != stacks.DIY_ORGANIZATION:
+        os.environ.setdefault(commands.FULL_NAME, f"{organization}/{stack}")
+    if stack != stacks.short_name(os.environ.get("PULUMI_STACK", stacks.PRODUCTION)):
+        os.environ.setdefault(commands.STACK, commands.full_name(stack))
 
 
 def _read_history() -> History:
@@ -204,7 +207,8 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
         if head and head not in plan.history.rolled_back_commits:
             option = "--path " if service.repository else ""
             command = (
-                f"pulumi config set -s {plan.settings.stack} {option}{checkout.commit_setting}"
+                f"pulumi config set -s {commands.full_name(plan.settings.stack)} "
+                f"{option}{checkout.commit_setting}"
             )
             lines.append(("checkout", f"{checkout.folder} is {checkout.compare(commit, head)}"))
             lines.append(("", f"To release the checked-out commit: {command} {head}"))

@@ -111,11 +111,12 @@ def _show_next_steps(stack: Stack) -> None:
     if stack.settings.get(questions.BACKUP_PASSWORD):
         print("\nBackups cannot be restored without their password. Print it and store it safely:")
         print(
-            f"    pulumi{folder} config get --stack {stack.name} --path {questions.BACKUP_PASSWORD}"
+            f"    pulumi{folder} config get --stack {stack.full_name} "
+            f"--path {questions.BACKUP_PASSWORD}"
         )
     print(f"\nCommit the settings (git add {stack.settings.file.name}), then run:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
     if stack.name == stacks.PRODUCTION:
-        print(f"    pulumi{folder} stack select {stack.name}")
-    print(f"    pulumi{folder} up --stack {stack.name}")
+        print(f"    pulumi{folder} stack select {stack.full_name}")
+    print(f"    pulumi{folder} up --stack {stack.full_name}")

@@ -48,7 +48,7 @@ class Backend:
     @waiting_for("pulumi")
     def history(self, limit: int) -> list[Update]:
         """Return the stack's last `limit` Pulumi updates, newest first."""
-        with explained(self._cli.stack):
+        with explained(self._cli.full_name):
             return self._cli.api.history(page_size=limit, show_secrets=False)
 
     def state(self) -> dict[str, Any]:
@@ -107,5 +107,5 @@ class Backend:
     @waiting_for("pulumi")
     def unlock(self) -> None:
         """Remove the stack lock that a killed Pulumi process left, as `pulumi cancel` does."""
-        with explained(self._cli.stack):
+        with explained(self._cli.full_name):
             self._cli.api.cancel()

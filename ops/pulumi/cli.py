@@ -11,22 +11,23 @@ from typing import Any
 from pulumi import automation
 
 from honeydue.clients import processes
-from honeydue.config.stacks import PRODUCTION
+from honeydue.config.stacks import DIY_ORGANIZATION, PRODUCTION, short_name
 from ops.pulumi.failures import OLDEST_CLI, explain, explained
 
 
 class Cli:
     """The Pulumi CLI for one stack. `folder` is the directory that contains Pulumi.yaml."""
 
-    def __init__(self, stack: str, folder: Path) -> None:
-        self.stack = stack
+    def __init__(self, full_name: str, folder: Path) -> None:
+        self.full_name = full_name
+        self.stack = short_name(full_name)
         self.folder = folder
 
     def run(self, *arguments: str, stdin: str | None = None) -> str:
         """Run one of Pulumi's commands on this stack, and return its output."""
-        done = _pulumi(self.folder, *arguments, "--stack", self.stack, stdin=stdin)
+        done = _pulumi(self.folder, *arguments, "--stack", self.full_name, stdin=stdin)
         if done.returncode:
-            raise explain(self.stack, done.stderr)
+            raise explain(self.full_name, done.stderr)
         return done.stdout
 
     def backend_url(self) -> str:
@@ -35,10 +36,10 @@ class Cli:
     @cached_property
     def api(self) -> automation.Stack:
         """The Automation API stack. Creating it runs `pulumi version`, so it is created lazily."""
-        with explained(self.stack):
+        with explained(self.full_name):
             command = _Command(version=OLDEST_CLI)
             workspace = _Workspace(work_dir=str(self.folder), pulumi_command=command)
-            return automation.Stack.select(self.stack, workspace)
+            return automation.Stack.select(self.full_name, workspace)
 
 
 class _Command(automation.PulumiCommand):
@@ -60,10 +61,11 @@ class _Workspace(automation.LocalWorkspace):
 
 def selected_stack(folder: Path) -> str:
     """Return the stack that `pulumi stack select` chose, or else production."""
-    done = _pulumi(folder, "stack", "--show-name")
+    done = _pulumi(folder, "stack", "--show-name", "--fully-qualify-stack-names")
     if done.returncode and "no stack selected" not in done.stderr:
         raise explain(PRODUCTION, done.stderr)
-    return done.stdout.strip() or PRODUCTION
+    name = done.stdout.strip() or PRODUCTION
+    return short_name(name) if name.startswith(f"{DIY_ORGANIZATION}/") else name
 
 
 def _pulumi(

@@ -164,7 +164,7 @@ class Engine:
             show = self._write_to_log
             color = "never"
             wait = waiting_for("pulumi")
-        with explained(self._cli.stack), wait, _deferred_interrupts():
+        with explained(self._cli.full_name), wait, _deferred_interrupts():
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
             except errors.CommandError as error:

@@ -12,6 +12,7 @@ from semver import VersionInfo
 
 from honeydue import commands
 from honeydue.clients.tools import install
+from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi import passphrase
 
@@ -84,7 +85,7 @@ def explain(stack: str, stderr: str) -> OpsError:
         (
             "load checkpoint: EOF",
             f"a killed run left an empty file beside the state of the stack {stack}",
-            f"delete {stack}.json.attrs in the backend's directory",
+            f"delete {short_name(stack)}.json.attrs in the backend's directory",
         ),
         ("PULUMI_ACCESS_TOKEN", "you are not logged in to a Pulumi backend", "pulumi login"),
     ):

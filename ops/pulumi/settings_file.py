@@ -64,7 +64,7 @@ class SettingsFile:
         known = [file.stem.partition(".")[2] for file in self._cli.folder.glob("Pulumi.*.yaml")]
         close = difflib.get_close_matches(name, known or [stacks.PRODUCTION], n=1, cutoff=0)[0]
         what = f"there is no stack {name}: {self.file.name} is missing"
-        return OpsError(what, f"rerun with --stack {close}")
+        return OpsError(what, f"rerun with --stack {self._cli.full_name.removesuffix(name)}{close}")
 
     def decrypted(self) -> dict[str, Any]:
         """Return the config as the program gets it. Requires the passphrase and the backend."""

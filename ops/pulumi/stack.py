@@ -24,6 +24,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.state import ROOT
 from honeydue.config.parsing import read_services
 from honeydue.config.services import Services
+from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.store import read_history
@@ -43,7 +44,9 @@ class Stack:
     """
 
     def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
-        self.name = name
+        self.name = short_name(name)
+        self.full_name = name
+        """The name for `--stack`. It may include the organization, as in `acme/prod`."""
         self.named = named
         """True if the operator specified the stack with `--stack`."""
         self.folder = folder
@@ -72,8 +75,14 @@ class Stack:
         Where needed, those commands then include the stack's name and the project's directory.
         """
         directory = "" if Path.cwd() == self.folder else str(self.folder)
-        name = self.name if self.named else ""
-        return variables(**{commands.STACK: name, commands.DIRECTORY: directory})
+        name = self.full_name if self.named else ""
+        return variables(
+            **{
+                commands.STACK: name,
+                commands.FULL_NAME: self.full_name,
+                commands.DIRECTORY: directory,
+            }
+        )
 
     def outputs(self) -> dict[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""

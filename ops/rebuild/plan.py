@@ -132,7 +132,7 @@ class Rebuild:
             if given:
                 words.append(f"--{name.replace('_', '-')}" + ("" if given is True else f" {given}"))
         if self.stack.named:
-            words.append(f"--stack {self.stack.name}")
+            words.append(f"--stack {self.stack.full_name}")
         return " ".join(words)
 
     def release_plan(self, live: Live) -> Plan:

@@ -134,13 +134,13 @@ def _confirm(plan: Rebuild) -> bool:
     if yes and stack.named:
         return True
     if not sys.stdin.isatty():
-        named = "" if stack.named else f" --stack {stack.name}"
+        named = "" if stack.named else f" --stack {stack.full_name}"
         what = (
             "servers are reinstalled only when you type the stack's name to confirm. "
             "Without a terminal, pass --yes and --stack"
         )
         raise OpsError(what, plan.command(yes=True) + named)
-    return input("To continue, type the stack's name: ").strip() == stack.name
+    return input("To continue, type the stack's name: ").strip() in (stack.name, stack.full_name)
 
 
 # Limiting the outage

@@ -30,7 +30,7 @@ _GIVEN_TO_PODS: Final = (
 
 def copy_settings(stack: Stack) -> Mapping[str, str]:
     """Create the stack file, and return the secrets shared with production, by config path."""
-    production = Stack(stacks.PRODUCTION, stack.folder)
+    production = Stack(stack.full_name.removesuffix(stack.name) + stacks.PRODUCTION, stack.folder)
     if not stack.settings.file.exists():
         copied = _settings(stack.name, production.settings.written())
         _review(stack.name, copied, preset.is_honeydue(production.settings.services))

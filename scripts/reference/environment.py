@@ -49,6 +49,7 @@ _REHEARSAL: Final = {
 _INTERNAL: Final = {
     **{name: text for name, text in _MODES.items() if name not in _FLAGS},
     commands.STACK: "The stack that suggested commands must specify.",
+    commands.FULL_NAME: "The stack's name with its organization, for suggested commands.",
     commands.DIRECTORY: "The project directory that suggested commands must specify.",
     build.READER: "The read-only registry credentials, passed to an image build.",
     f"{build.SECRET}NAME": "The value of the build secret NAME, passed to an image build.",

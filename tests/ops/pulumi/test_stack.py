@@ -151,3 +151,34 @@ def test_the_decrypted_settings_have_nothing_that_the_program_would_not_record(
     written = settings.written()
     settings.set("pulumi:disable-default-providers", ["kubernetes"])
     assert settings.decrypted() == written
+
+
+@pytest.mark.parametrize("name", ["organization/test", "organization/honeydue/test"])
+def test_a_stack_name_may_include_the_organization(production: Production, name: str) -> None:
+    stack = Stack.open(name)
+    assert (stack.name, stack.settings.cluster_name) == ("test", "honeydue-test")
+    assert stack.settings.file == production.stack.settings.file
+    assert stack.outputs()["release"] == "aaaaaaa"
+    assert stack.backend.history(1)
+    with stack.in_advice(), pytest.raises(OpsError, match=f"pulumi config set -s {name} "):
+        stack.settings.checked()
+
+
+def test_the_selected_stack_keeps_its_organization(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only Pulumi Cloud has several organizations, so this CLI is a fake."""
+    (tmp_path / "pulumi").touch(0o755)
+    (tmp_path / "pulumi").write_text("""#!/bin/sh
+case "$*" in
+  *--show-name*--fully-qualify-stack-names*) echo acme/honeydue/prod ;;
+  *--show-name*) echo prod ;;
+  *) echo "$*" > "$0.arguments" ;;
+esac
+""")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("PULUMI_STACK", raising=False)
+    stack = Stack.open(folder=tmp_path)
+    stack.backend.create_stack()
+    assert stack.name == "prod"
+    assert "--stack acme/honeydue/prod " in (tmp_path / "pulumi.arguments").read_text()
