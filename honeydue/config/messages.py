@@ -188,6 +188,8 @@ def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
     `value` may also be a redirection (`< ca.pem`) or the start of a pipeline (`openssl … |`).
     """
     option = " --secret" if secret else ""
+    if secret and value.startswith("<"):
+        option += " --raw"  # Keeps the file's last newline.
     command = f"pulumi config set -s {commands.full_name(stack)}{option} {_quoted(place)}"
     return f"{value} {command}" if value.endswith("|") else f"{command} {value}".strip()
 

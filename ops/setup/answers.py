@@ -153,7 +153,7 @@ def _content(check: Check) -> Check:
 
     def read_and_check(name: str) -> str:
         try:
-            return check(Path(name).expanduser().read_text().strip())
+            return check(Path(name).expanduser().read_bytes().decode())
         except (OSError, UnicodeDecodeError):
             raise ValueError("is not a readable text file") from None
 

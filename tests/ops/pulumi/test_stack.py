@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import resource
 import subprocess
@@ -10,9 +11,11 @@ from pathlib import Path
 import pytest
 
 from honeydue.clients.local_files import save_file
+from honeydue.config.preset import Variable
+from honeydue.config.validators import filled_in
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
-from ops.setup import staging
+from ops.setup import answers, staging
 from tests.support.minimal_stack import Production
 
 
@@ -182,3 +185,17 @@ esac
     stack.backend.create_stack()
     assert stack.name == "prod"
     assert "--stack acme/honeydue/prod " in (tmp_path / "pulumi.arguments").read_text()
+
+
+def test_a_secret_from_a_file_is_stored_byte_for_byte(
+    production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    content = " first\r\nsécond\n\n"
+    (tmp_path / "key").write_bytes(content.encode())
+    monkeypatch.setattr("sys.stdin", io.StringIO("key\n"))
+    answer = answers.secret(Variable("INIT", filled_in, meaning="a key", source="< FILE"))
+    documented = "pulumi config set --secret --raw --path honeydue:secrets.BOOK < key"
+    subprocess.run(documented, shell=True, check=True)
+    settings = production.stack.settings
+    settings.write({"honeydue:secrets.INIT": answer, "honeydue:release": "bbbbbbb"})
+    assert settings.decrypted()["honeydue:secrets"] == {"BOOK": content, "INIT": content}
