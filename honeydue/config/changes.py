@@ -63,7 +63,8 @@ def applied(config: Config, change: Change) -> dict[str, Any]:
         *parents, last = path.split(".")
         section = result
         for key in parents:
-            section[key] = section[key] if isinstance(section.get(key), dict) else {}
+            # Copy each section, because a YAML alias may share it with another setting.
+            section[key] = dict(section[key]) if isinstance(section.get(key), dict) else {}
             section = section[key]
         if new is None:
             del section[last]

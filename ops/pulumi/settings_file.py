@@ -158,6 +158,8 @@ def _edit(file: Path, path: str, new: Any) -> None:
     document = editor.load(file)
     *parents, last = (int(key) if key.isdigit() else key for key in re.findall(r"[^.\[\]]+", path))
     section = document["config"]
+    if parents and parents[0] in section:
+        section[parents[0]] = _without_aliases(section[parents[0]], set())
     for key, below in pairwise([*parents, last]):
         if isinstance(section, dict) and section.get(key) in (None, []):
             section[key] = [None] if below == 0 else {}
@@ -168,6 +170,27 @@ def _edit(file: Path, path: str, new: Any) -> None:
         section[last] = _quoted(new)
     with file.open("w") as out:
         editor.dump(document, out)
+
+
+def _without_aliases(node: Any, seen: set[int]) -> Any:
+    """Return a copy with YAML aliases and merge keys expanded, so that an edit affects one place.
+
+    `seen` collects the ids of the copied nodes. Only a node's first copy keeps its comments.
+    """
+    expanded: Any
+    if isinstance(node, CommentedMap):
+        expanded = CommentedMap({key: _without_aliases(node[key], seen) for key in node})
+    elif isinstance(node, CommentedSeq):
+        expanded = CommentedSeq([_without_aliases(item, seen) for item in node])
+    else:
+        return node
+    if node.fa.flow_style():
+        expanded.fa.set_flow_style()
+    if id(node) not in seen:
+        seen.add(id(node))
+        expanded.ca.comment, expanded.ca.end = node.ca.comment, node.ca.end
+        expanded.ca.items.update(node.ca.items)
+    return expanded
 
 
 def _quoted(item: Any, depth: int = 0) -> Any:

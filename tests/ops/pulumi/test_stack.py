@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import resource
 import subprocess
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.clients.local_files import save_file
+from honeydue.config import changes
 from honeydue.config.preset import Variable
 from honeydue.config.validators import filled_in
 from honeydue.errors import OpsError
@@ -199,3 +201,31 @@ def test_a_secret_from_a_file_is_stored_byte_for_byte(
     settings = production.stack.settings
     settings.write({"honeydue:secrets.INIT": answer, "honeydue:release": "bbbbbbb"})
     assert settings.decrypted()["honeydue:secrets"] == {"BOOK": content, "INIT": content}
+
+
+@pytest.mark.parametrize("new", ["new", None, "two\nlines\n\n"])
+@pytest.mark.parametrize("service", ["api", "alias", "merged", "inner"])
+def test_an_edit_changes_only_one_user_of_a_yaml_anchor(
+    service: str, new: str | None, tmp_path: Path
+) -> None:
+    settings = Stack("prod", tmp_path).settings
+    settings.file.write_text("""\
+config:
+  honeydue:services:
+    # Ours.
+    api: &service
+      port: 80 # Ours.
+      environment: &variables {MODE: &mode old, OTHER: *mode}
+    alias: *service
+    merged:
+      <<: *service
+      port: 81 # Ours.
+    inner: {environment: {<<: *variables}}
+  honeydue:environment: *variables
+""")
+    before = settings.written()
+    change = {f"honeydue:services.{service}.environment.MODE": new}
+    expected = changes.applied(json.loads(json.dumps(before)), change)
+    settings.write(change)
+    assert settings.written() == changes.applied(before, change) == expected
+    assert settings.file.read_text().count("# Ours.") == 3
