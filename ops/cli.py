@@ -22,6 +22,7 @@ COMMANDS: Final = {
     "deploy": "Deploy a commit with the current settings.",
     "rollback": "Roll back to an earlier release.",
     "releases": "List the release history.",
+    "restart": "Restart a service, and wait for its new pods.",
     "run": "Run a one-off command with a service's image and secrets.",
     "database": "Open psql, or list, create, verify and restore database backups.",
     "nodes": "List, upgrade, restart or replace nodes, one at a time.",

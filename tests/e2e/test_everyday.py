@@ -50,8 +50,8 @@ def test_logs_follow_through_a_rollout(operator: Operator) -> None:
     before = objects(operator, "pods")
     with operator.terminal(*OPS, "logs", "admin", "-f") as terminal:
         text = terminal.wait_for("writes no log")
-        operator.must("kubectl", "-n", "honeydue", "rollout", "restart", "deploy/admin")
-        operator.must("kubectl", "-n", "honeydue", "rollout", "status", "deploy/admin")
+        operator.must(*OPS, "restart", "admin")
+        assert objects(operator, "pods").keys() - before.keys()
         for pod in objects(operator, "pods").keys() - before.keys():
             text += "" if pod in text else terminal.wait_for(pod)
             assert text.count(pod) == 1
@@ -129,7 +129,6 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
         folder = tmp_path if line.startswith("ops") else operator.checkout
         typed = re.sub("^(ops deploy( --settings-only)?|ops rollback)$", r"\1 --yes", line)
         typed = re.sub("^make", f"HOME={tmp_path} make -o .venv/.set-up", typed)
-        typed = re.sub("^kubectl", f"KUBECONFIG={kubeconfig} kubectl", typed)
         if line.endswith(" -f"):
             with operator.terminal(*OPS, *line.split()[1:]) as terminal:
                 terminal.wait_for("api-")
@@ -138,6 +137,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
         print(
             f"$ {line}\n{operator.must('bash', '-c', f'{ops}; cd {folder}; {typed}', typed=secret)}"
         )
+    operator.must("kubectl", f"--kubeconfig={kubeconfig}", "get", "nodes")
     assert operator.changes() == {}
 
 

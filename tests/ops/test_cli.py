@@ -14,6 +14,7 @@ from honeydue.errors import OpsError
 from ops import cli, command
 from tests.support.minimal_stack import Production
 
+ARGUMENTS = {"run": ["api", "--", "true"], "restart": ["api"]}
 READ_THE_STATE = [name for name in cli.COMMANDS if name not in ("init", "allow-ip")]
 
 
@@ -80,7 +81,7 @@ def test_after_make_down_each_command_suggests_make_rehearse(
     name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
-    assert cli.main([name, *(["api", "--", "true"] if name == "run" else [])]) == 1
+    assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
     assert "fix: make rehearse" in capsys.readouterr().err
 
 
@@ -101,6 +102,6 @@ def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
     }
     state["checkpoint"]["latest"]["resources"].append(resource)
     production.state.write_text(json.dumps(state))
-    assert cli.main([name, *(["api", "--", "true"] if name == "run" else [])]) == 1
+    assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
     assert "upgrade it to 3.0.0 first" in "".join(capsys.readouterr())
     assert json.loads(production.state.read_text()) == state

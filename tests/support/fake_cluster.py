@@ -180,7 +180,7 @@ class FakeCluster(Cluster):
         )
         if stored is None:
             return Response(404, "")
-        if method == "PATCH":
+        if method == "PATCH" and "data" in body:
             stored["data"] = {k: v for k, v in (stored["data"] | body["data"]).items() if v}
         return Response(200, stored) if isinstance(stored, str) else _ok(**stored)
 
