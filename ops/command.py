@@ -113,6 +113,7 @@ NoVerify = Annotated[
         "--no-verify", help="Skip the canary check and the observation period after the rollout."
     ),
 ]
+AsJson = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 BreakLock = Annotated[
     bool,

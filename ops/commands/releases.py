@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Annotated
 
@@ -10,7 +11,7 @@ import typer
 from honeydue import commands
 from honeydue.clients.log_lines import sanitize
 from honeydue.release.history import Revision
-from ops.command import Commands, StackOption
+from ops.command import AsJson, Commands, StackOption
 from ops.terminal import paint, say, table
 
 app = Commands(preflight=None, needs_cluster=False)
@@ -23,9 +24,14 @@ def show(
     stack: StackOption,
     *,
     limit: Annotated[int, typer.Option(min=1, help="The number of revisions to list.")] = 30,
+    as_json: AsJson = False,
 ) -> None:
     """List deploys, rollbacks, rebuilds and infrastructure changes, newest first."""
     revisions = stack.releases().revisions[::-1]
+    if as_json:
+        listed = [one.model_dump(mode="json", by_alias=True) for one in revisions[:limit]]
+        say(json.dumps(listed, indent=2))
+        return
     if not revisions:
         say("The history is empty. `pulumi up` will add the first revision.")
         return

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from ops.command import Commands, StackOption, check_this_machine
-from ops.status.health import read, screen
+from ops.command import AsJson, Commands, StackOption, check_this_machine
+from ops.status.health import read, screen, to_json
 
 app = Commands(preflight=check_this_machine, needs_cluster=False)
 
 
 @app.add
-def status(stack: StackOption) -> bool:
+def status(stack: StackOption, *, as_json: AsJson = False) -> bool:
     """Check the stack's health, and show the cause and fix of each problem.
 
     Exits with 0 if the stack is healthy, and with 1 if it is unhealthy or its health is unknown.
     """
     result = read(stack)
-    print(screen(result))
+    print(to_json(result) if as_json else screen(result))
     return result.verdict == "healthy"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -183,6 +184,22 @@ def screen(status: Status) -> str:
         parts.append(table(head, status.traffic))
     parts.append(url_table(status.urls))
     return "\n\n".join(filter(None, parts))
+
+
+def to_json(status: Status) -> str:
+    """Format the status for scripts. docs/book/11-everyday-tasks.md lists the fields."""
+    findings = ("about", "symptom", "message", "cause", "fix", "critical", "unknown", "pods", "log")
+    results = ("url", "status", "seconds", "error", "blocked")
+    traffic = ("service", "requests", "failed", "slow", "refused", "p95")
+    document = {
+        "stack": status.stack,
+        "verdict": status.verdict,
+        "findings": [{key: getattr(one, key) for key in findings} for one in status.findings],
+        "urls": [{key: getattr(one, key) for key in results} for one in status.urls],
+        "facts": [{"name": name, "text": sanitize(text)} for name, text in status.facts],
+        "traffic": [dict(zip(traffic, row, strict=True)) for row in status.traffic],
+    }
+    return json.dumps(document, indent=2)
 
 
 def explain(finding: Finding) -> str:

@@ -12,6 +12,8 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops import cli, command
+from ops.commands import releases
+from tests.support.fake_stack import FakeStack
 from tests.support.minimal_stack import Production
 
 ARGUMENTS = {"run": ["api", "--", "true"], "restart": ["api"]}
@@ -105,3 +107,17 @@ def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
     assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
     assert "upgrade it to 3.0.0 first" in "".join(capsys.readouterr())
     assert json.loads(production.state.read_text()) == state
+
+
+def test_json_is_the_only_output_and_keeps_the_exit_code(
+    production: Production, capsys: pytest.CaptureFixture[str]
+) -> None:
+    production.unhealthy = {"aaaaaaa"}
+    assert cli.main(["status", "--json"]) == 1
+    status = json.loads(capsys.readouterr().out)
+    assert (status["verdict"], status["urls"][0]["status"]) == ("unhealthy", 503)
+    assert cli.main(["releases", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == []
+    releases.show(FakeStack(production.folder), as_json=True)
+    (revision,) = json.loads(capsys.readouterr().out)
+    assert revision.items() >= {"number": 1, "status": "deployed", "rollbackTo": None}.items()

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from pathlib import Path
 from typing import Any
@@ -56,6 +57,8 @@ def test_each_problem_is_reported_without_revealing_secrets(production: Producti
     screen = health.screen(status)
     assert screen.startswith("honeydue-test test: unhealthy")
     assert status.verdict == "unhealthy"
+    assert "hunter2" not in health.to_json(status)
+    assert json.loads(health.to_json(status))["findings"][0]["fix"] == status.findings[0].fix
     for problem in ("honeydue-1: unhealthy", "503", "panic"):
         assert problem in screen
     assert screen.replace("\n", "").isprintable(), "a log line draws on the terminal"
