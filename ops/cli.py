@@ -31,6 +31,15 @@ COMMANDS: Final = {
     "allow-ip": "Allow an IP address to reach the Kubernetes API server.",
     "init": "Set up a new stack, from scratch or from an existing cluster.",
 }
+_APPLY: Final = "ops deploy --settings-only"
+HINTS: Final = {
+    "scale": f"pulumi config set --path honeydue:services.SERVICE.replicas COUNT && {_APPLY}",
+    "config": f"pulumi config set --path honeydue:environment.NAME VALUE && {_APPLY}",
+    "secrets": f"pulumi config set --secret --path honeydue:secrets.NAME && {_APPLY}",
+    "shell": "ops run SERVICE --entrypoint sh",
+    "psql": "ops database psql",
+}
+"""Commands that similar tools have, and how to do the same task here."""
 _MOVE: Final = "ops.moving.entry"
 _MOVE_AWARE: Final[set[str]] = set()
 if (Path(__file__).parent / "moving/entry.py").exists():  # Optional once the move is complete.
@@ -60,6 +69,12 @@ def command(name: str) -> Any:
 
 class _LazyGroup(TyperGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
+        if (hint := HINTS.get(args[0])) and not ctx.resilient_parsing:
+            ctx.fail(
+                f"No such command '{args[0]}'. To do this on the selected stack, run:\n"
+                f"  {hint}\n"
+                "For other stacks and tasks, see docs/book/11-everyday-tasks.md"
+            )
         name, listed, rest = super().resolve_command(ctx, args)
         if not name or not listed:
             return name, listed, rest

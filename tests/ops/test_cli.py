@@ -121,3 +121,13 @@ def test_json_is_the_only_output_and_keeps_the_exit_code(
     releases.show(FakeStack(production.folder), as_json=True)
     (revision,) = json.loads(capsys.readouterr().out)
     assert revision.items() >= {"number": 1, "status": "deployed", "rollbackTo": None}.items()
+
+
+@pytest.mark.parametrize("name", cli.HINTS)
+def test_a_command_of_a_similar_tool_is_unknown_but_shows_ours(
+    name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert cli.main([name, "set", "KEY=hunter2"]) == 2
+    error = capsys.readouterr().err
+    assert cli.HINTS[name] in error
+    assert "hunter2" not in error
