@@ -196,7 +196,8 @@ def _without_aliases(node: Any, seen: set[int]) -> Any:
 def _quoted(item: Any, depth: int = 0) -> Any:
     """Quote all strings for YAML, so that a commit hash like 12e4567 is not read as a number."""
     if isinstance(item, str):
-        is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*", item)
+        # A block that ends with an empty line would absorb the empty lines that follow it.
+        is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*[!-~]\n?", item)
         return LiteralScalarString(item) if is_block else DoubleQuotedScalarString(item)
     return _quoted_section(item, depth) if isinstance(item, dict | list) else item
 

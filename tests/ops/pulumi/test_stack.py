@@ -229,3 +229,12 @@ config:
     settings.write(change)
     assert settings.written() == changes.applied(before, change) == expected
     assert settings.file.read_text().count("# Ours.") == 3
+
+
+@pytest.mark.parametrize("after", ["\n\n\n", "        # a comment\n", "\n    # a comment\n"])
+@pytest.mark.parametrize("text", ["a\nb", "a\nb\n", "a\nb\n\n"])
+def test_text_is_written_byte_for_byte(text: str, after: str, tmp_path: Path) -> None:
+    settings = Stack("prod", tmp_path).settings
+    settings.file.write_text(f"config:\n  a:b:\n    new: x{after}    old: |+\n      y\n\n")
+    settings.set("a:b.new", text)
+    assert settings.written() == {"a:b": {"new": text, "old": "y\n\n"}}
