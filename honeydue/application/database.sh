@@ -173,6 +173,11 @@ compare() {
 
 case $1 in
   dump)
+    # Give up on a connection after a minute without a packet; a slow server still acknowledges
+    # keepalives. libpq has no environment variables for these options.
+    printf '%s\n' '[dump]' keepalives_idle=30 keepalives_interval=10 keepalives_count=3 \
+      tcp_user_timeout=60000 > service.conf
+    export PGSERVICEFILE="$HOME/service.conf" PGSERVICE=dump
     refuse_a_pooler
     query --command="SELECT format('RowLevelSecurity: %s hides rows from the role %s', oid::regclass, current_user)
       FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import re
+import select
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -256,6 +259,41 @@ def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
             1,
             "PooledConnection: ep-a-pooler.vendor.invalid is a connection pooler\n",
         )
+
+
+def drop_every_packet(connection: socket.socket) -> None:
+    """Attach a socket filter that accepts nothing, so that the peer does not even get an ACK."""
+    so_attach_filter, bpf_return = 26, 6
+    code = ctypes.create_string_buffer(struct.pack("HBBI", bpf_return, 0, 0, 0))
+    program = struct.pack("HP", 1, ctypes.addressof(code))
+    connection.setsockopt(socket.SOL_SOCKET, so_attach_filter, program)
+
+
+@pytest.mark.long
+def test_a_dump_fails_soon_after_its_connection_dies_silently(pods: Pods, server: Postgres) -> None:
+    server.query("CREATE TABLE notes AS SELECT 1 AS n")
+    finished = threading.Event()
+
+    class Connection(BaseRequestHandler):
+        def handle(self) -> None:
+            with socket.socket(socket.AF_UNIX) as backend:
+                backend.connect("{PGHOST}/.s.PGSQL.{PGPORT}".format_map(server.address))
+                peers = {self.request: backend, backend: self.request}
+                while data := (source := select.select([*peers], [], [])[0][0]).recv(65536):
+                    if b"COPY public.notes" in data:
+                        drop_every_packet(self.request)
+                        finished.wait(180)
+                        return
+                    peers[source].sendall(data)
+
+    with ThreadingTCPServer(("127.0.0.1", 0), Connection) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        port = str(proxy.server_address[1])
+        done = pods.step("dump", PGHOST="127.0.0.1", PGPORT=port, PGGSSENCMODE="disable")
+        finished.set()
+        proxy.shutdown()
+    assert done.returncode == 1
+    assert "timed out" in done.stdout
 
 
 def test_every_backup_of_a_day_is_kept_with_its_purpose(pods: Pods, server: Postgres) -> None:
