@@ -146,29 +146,48 @@ class Explanation(NamedTuple):
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
 
 
-def _pull_rules(node: str) -> Sequence[Explanation]:
+def _pull_rules(node: str, image: str) -> Sequence[Explanation]:
+    """Return the rules for an image that cannot be pulled.
+
+    "failed to authorize" is no evidence: containerd begins every error of a token request with it.
+    """
     set_token = commands.pulumi("config set --secret --path 'docker:registryAuth[0].password'")
+    denied = r"\b40[13]\b|nauthorized|no basic auth|denied|orbidden"
+    is_prebuilt = re.search(r":[^/]+@", image)  # The images that we build are run without a tag.
+    inspect = f"docker buildx imagetools inspect {image}"
     return (
         Explanation(
             "no space left", "the node's disk is full", commands.ops(f"nodes replace {node}")
         ),
         Explanation(
-            r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
+            denied if is_prebuilt else f"anonymous token.*({denied})",
+            "the registry denies access: the image is private or misnamed, or the node is blocked",
+            "use a mirror, or for a private image check docker:registryAuth. To test the name: "
+            + inspect,
+            permanent=True,
+        ),
+        Explanation(
+            denied,
             "the registry rejected the nodes' credentials: the token is invalid or has expired",
             f"{set_token} && {commands.ops('deploy --settings-only')}",
             permanent=True,
             change={},
         ),
         Explanation(
-            r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
-            r"no such host|server misbehaving|x509:|tls: ",
+            r"\b429\b|toomanyrequests",
+            "the node has exceeded the registry's rate limit",
+            "wait, or use a mirror; Kubernetes will retry automatically",
+        ),
+        Explanation(
+            r"refused|[Tt]imeout|timed out|no route|unreachable|EOF|reset|deadline exceeded|"
+            r"\b5[0-3]\d\b|no such host|server misbehaving|x509:|tls: ",
             "the node cannot reach the registry",
             "check that the registry is up; Kubernetes will retry automatically",
         ),
         Explanation(
             "not found|NotFound|manifest unknown|does not exist|name unknown",
             "the image is not in the registry",
-            commands.ops("rebuild"),
+            f"check its name and digest: {inspect}" if is_prebuilt else commands.ops("rebuild"),
             permanent=True,
         ),
     )
@@ -297,12 +316,12 @@ class _Pod:
         if waiting.reason == "CrashLoopBackOff" or state.terminated:
             is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job reports the failure.
             return None if is_job else self._crashed(status)
-        return self._waiting(waiting.reason or "", waiting.message or "")
+        return self._waiting(waiting.reason or "", waiting.message or "", status.image)
 
-    def _waiting(self, reason: str, message: str) -> Finding | None:
+    def _waiting(self, reason: str, message: str, image: str) -> Finding | None:
         if "Image" in reason:
             message = self._event("Failed", "ailed to pull") or message
-            rules = _pull_rules(node_of(self.pod))
+            rules = _pull_rules(node_of(self.pod), image)
             return self._explain(rules, reason, message, "its image cannot be pulled")
         if "Error" in reason:
             return self._explain(_start_rules(), reason, message, "its container cannot be started")

@@ -34,8 +34,10 @@ def waits(reason: str, message: str = "", **status: Any) -> Json:
     return pod(phase="Pending", container={"state": state, **status})
 
 
-def pull(cause: str) -> Json:
-    return waits("ImagePullBackOff", f'Back-off pulling image "api": ErrImagePull: {cause}')
+def pull(cause: str, image: str = "gitea.test:3000/honeydue-api@sha256:1f2e") -> Json:
+    return waits(
+        "ImagePullBackOff", f'Back-off pulling image "api": ErrImagePull: {cause}', image=image
+    )
 
 
 def runs(seconds: float, **status: Any) -> Json:
@@ -61,6 +63,8 @@ def node(ready: str) -> Json:
 
 
 HEAD = 'failed to do request: Head "https://gitea.treytartt.com/v2/admin/honeydue-api/manifests": '
+TOKEN = "failed to authorize: failed to fetch anonymous token: "
+PUBLIC = "nginx:1.29@sha256:1f2e"
 NODES = "0/3 nodes are available: "
 CASES: dict[str, list[Json]] = {
     "all is well": [runs(3600, ready=True), node("True")],
@@ -68,6 +72,12 @@ CASES: dict[str, list[Json]] = {
     "pull: the image is missing": [pull("gitea.treytartt.com/admin/honeydue-api: not found")],
     "pull: the registry is down": [pull(HEAD + "dial tcp 203.0.113.9:443: connection refused")],
     "pull: a proxy answers for it": [pull("unexpected status from HEAD request: 502 Bad Gateway")],
+    "pull: 503 during authorisation": [pull(TOKEN + "unexpected status: 503 Service Unavailable")],
+    "pull: a timeout during authorisation": [pull(TOKEN + "dial tcp 192.0.2.9:443: i/o timeout")],
+    "pull: a rate limit": [pull(TOKEN + "unexpected status: 429 Too Many Requests", PUBLIC)],
+    "pull: a public registry blocks the node": [pull("HEAD request: 403 Forbidden", PUBLIC)],
+    "pull: no token was sent": [pull(TOKEN + "unexpected status: 401", "nginx@sha256:1f2e")],
+    "pull: a public image is missing": [pull(f"{PUBLIC}: not found", PUBLIC)],
     "pull: the disk is full": [pull("write /var/lib/rancher/k3s/x: no space left on device")],
     "pull: unknown words": [pull("the moon is in the way")],
     "pull: the cause is in an event only": [
