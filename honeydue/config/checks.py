@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from honeydue.config import preset, service_parsing, services, variables
-from honeydue.config.base import REMOVE, Advice, Error
+from honeydue.config.base import REMOVE, Advice, Error, Place
 from honeydue.config.database import PARTS
 from honeydue.config.dns import DnsSettings
-from honeydue.config.services import Service, Services
+from honeydue.config.services import PreDeploy, Service, Services
 from honeydue.config.settings import Settings
 
 
@@ -109,7 +110,9 @@ def warnings(settings: Settings) -> Iterator[Error]:
     for service in services.with_pre_deploy_jobs(declared):
         yield from _unknown_references(settings, service)
         yield from _own_database_host(service)
+    yield from _shared_references(settings)
     for service in declared.values():
+        yield from _misleading_dollars(settings, service)
         own = [*service.environment.values(), *service.command]
         yield from service_parsing.address_warnings(
             service, declared, own, settings.variables_of(service).values()
@@ -133,9 +136,45 @@ def _own_database_host(service: Service) -> Iterator[Error]:
         yield ("services", service.service_name, "preDeploy", "environment", name), cause, REMOVE
 
 
-def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]:
+def _variable_names(settings: Settings, service: Service) -> set[str]:
     known = {*settings.variables_of(service), *settings.secret_variables_of(service)}
-    known |= {*service.environment, *(["PORT"] if service.port else ())}
+    return known | {*service.environment, *(["PORT"] if service.port else ())}
+
+
+def _shared_references(settings: Settings) -> Iterator[Error]:
+    known = {*settings.environment, *settings.secrets, *variables.OF_REDIS}
+    for key, value in settings.environment.items():
+        for name in sorted(known.intersection(re.findall(r"\$[({]?(\w+)", value))):
+            cause = f"references {name}, but shared variables are passed on without expansion"
+            fix = Advice(f"move {key} to the `environment` of a service, and write $({name}) there")
+            yield ("environment", key), cause, fix
+
+
+def _misleading_dollars(settings: Settings, service: Service) -> Iterator[Error]:
+    """Warn of `$$`, which Kubernetes shortens, and of shell syntax, which it does not expand."""
+    known = _variable_names(settings, service)
+    for place, value in _expanded_texts(service, ("services", service.name)):
+        if re.search(r"(?<!\$)\$\$(?![$(])", value):  # Longer runs and `$$(` are deliberate.
+            fix = Advice("write $$$$ to get two dollar signs, or $ to get one")
+            yield place, "contains $$, which the container will receive as a single $", fix
+        elif place[-2] == "environment":  # A command may be a shell script.
+            for name in sorted(known.intersection(re.findall(r"(?<!\$)\$\{?(\w+)", value))):
+                cause = f"references {name} in shell syntax, which will not expand"
+                yield place, cause, Advice(f"write $({name})")
+
+
+def _expanded_texts(section: Service | PreDeploy, place: Place) -> Iterator[tuple[Place, str]]:
+    """Yield the path and text of each setting in which Kubernetes expands `$(NAME)`."""
+    yield (*place, "entrypoint"), " ".join(section.entrypoint)
+    yield (*place, "command"), " ".join(section.command)
+    for name, value in section.environment.items():
+        yield (*place, "environment", name), value
+    if isinstance(section, Service) and section.pre_deploy:
+        yield from _expanded_texts(section.pre_deploy, (*place, "preDeploy"))
+
+
+def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]:
+    known = _variable_names(settings, service)
     named = {
         name for text in service.environment.values() for name in service_parsing.references(text)
     }

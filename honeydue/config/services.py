@@ -262,8 +262,8 @@ class ServiceConfig(Section):
     reads_pods: Boolean = False
     """Allows the service to list the pods in its namespace and read their logs."""
     environment: Variables = {}
-    """Environment variables of this service. `$(NAME)` expands to another variable or a secret.
-    Quote values such as `"1.10"`, which YAML would read as numbers."""
+    """Environment variables of this service. `$(NAME)` expands to another variable or a secret,
+    and `$$` to `$`. Quote values such as `"1.10"`, which YAML would read as numbers."""
     secrets: Literal["all"] | tuple[str, ...] = ()
     """Names in `honeydue:secrets` to pass as environment variables. `all` passes every secret, and
     also `honeydue:environment`."""

@@ -15,6 +15,7 @@ from tests.support.sample import (
     FOREIGN,
     GONE,
     GROWN,
+    Change,
     config,
     env,
     problems,
@@ -104,3 +105,24 @@ def test_a_migration_with_its_own_database_host_gets_a_warning() -> None:
     ((place, cause, _),) = warnings(settings(with_service("api", preDeploy=migration)))
     assert place == ("services", "api", "preDeploy", "environment", "DB_HOST")
     assert "directHost" in cause
+
+
+@pytest.mark.parametrize(
+    ("change", "fix"),
+    [
+        (with_service("api", environment={"A": "pa$$word"}), "$$$$"),
+        (with_service("api", preDeploy=["migrate", "pa$$word"]), "$$$$"),
+        (with_service("api", environment={"A": "${DB_HOST}:5432"}), "write $(DB_HOST)"),
+        (env("ADDRESS", "$(DB_HOST):5432"), "move ADDRESS"),
+    ],
+)
+def test_text_that_will_not_expand_as_it_appears_gets_a_warning(change: Change, fix: str) -> None:
+    (warning,) = warnings(settings(change))
+    assert fix in warning[2]
+    assert "word" not in str(warning)
+
+
+def test_deliberate_dollar_signs_get_no_warning() -> None:
+    own = {"A": "pa$$$$word $$(date) $(DB_HOST) $2y$05$abc"}
+    api = with_service("api", environment=own, command=["sh", "-c", "echo $DB_HOST"])
+    assert list(warnings(settings(api, env("PHRASE", "pa$$word")))) == []
