@@ -113,6 +113,7 @@ def warnings(settings: Settings) -> Iterator[Error]:
     yield from _shared_references(settings)
     for service in declared.values():
         yield from _misleading_dollars(settings, service)
+        yield from _missing_build_arguments(settings, service)
         own = [*service.environment.values(), *service.command]
         yield from service_parsing.address_warnings(
             service, declared, own, settings.variables_of(service).values()
@@ -134,6 +135,15 @@ def _own_database_host(service: Service) -> Iterator[Error]:
             "against the old one. To bypass a connection pooler, set honeydue:database.directHost"
         )
         yield ("services", service.service_name, "preDeploy", "environment", name), cause, REMOVE
+
+
+def _missing_build_arguments(settings: Settings, service: Service) -> Iterator[Error]:
+    build = settings.builds.get(service.name)
+    for name, value in variables.build_arguments(service.environment).items():
+        if build and build.args.get(name) != value:
+            cause = "does not reach the build, where Next.js compiles it into the pages"
+            fix = Advice(f"move it to the build.args of {service.name}, and declare `ARG {name}`")
+            yield ("services", service.name, "environment", name), cause, fix
 
 
 def _variable_names(settings: Settings, service: Service) -> set[str]:

@@ -126,3 +126,13 @@ def test_deliberate_dollar_signs_get_no_warning() -> None:
     own = {"A": "pa$$$$word $$(date) $(DB_HOST) $2y$05$abc"}
     api = with_service("api", environment=own, command=["sh", "-c", "echo $DB_HOST"])
     assert list(warnings(settings(api, env("PHRASE", "pa$$word")))) == []
+
+
+def test_a_public_variable_that_misses_the_build_gets_a_warning() -> None:
+    public = {"NEXT_PUBLIC_KEY": "abc"}
+    ((place, _, fix),) = warnings(settings(with_service("new", build={}, environment=public)))
+    assert place == ("services", "new", "environment", "NEXT_PUBLIC_KEY")
+    assert "build.args" in fix
+    built = with_service("new", build={"args": public}, environment=public)
+    prebuilt = with_service("other", image=FOREIGN, environment=public)
+    assert list(warnings(settings(built, prebuilt))) == []
