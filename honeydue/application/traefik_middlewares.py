@@ -16,10 +16,11 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.rollout import After
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.objects import annotation
 from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import Middleware, Route
+from honeydue.config.services import SERVICE_URL, Middleware, Route
 from honeydue.config.settings import Settings
 from honeydue.kubernetes import middleware_validation
 from honeydue.kubernetes.manifests import encoded, metadata
@@ -172,6 +173,8 @@ def options_of(middleware: Middleware) -> dict[str, Any]:
     connection's source address, which belongs to Cloudflare's proxy.
     """
     options = middleware.options
+    if middleware.kind == "forwardAuth":
+        return _with_qualified_address(options)
     if middleware.kind in ("ipAllowList", "ipWhiteList"):
         return _by_client_ip(options)
     source = options.get("sourceCriterion") or {}
@@ -181,6 +184,15 @@ def options_of(middleware: Middleware) -> dict[str, Any]:
     if is_by_address and has_a_source:
         return {**options, "sourceCriterion": _by_client_ip(source)}
     return options
+
+
+def _with_qualified_address(options: dict[str, Any]) -> dict[str, Any]:
+    """Add the namespace to a service's short name, because Traefik runs in another namespace."""
+    url = re.match(SERVICE_URL, str(options.get("address")))
+    if not url or url["namespace"]:
+        return options
+    start, rest = url.string[: url.end("name")], url.string[url.end("name") :]
+    return {**options, "address": f"{start}.{NAMESPACE}.svc.cluster.local{rest}"}
 
 
 def _by_client_ip(options: dict[str, Any]) -> dict[str, Any]:

@@ -102,3 +102,19 @@ def test_expected_statuses_are_those_of_health_checks_and_of_routes_with_a_passw
         "https://myhoneydue.com/x": [401],
     }
     assert "USERS" not in parsed.secrets_of(parsed.services["admin"])
+
+
+@pytest.mark.parametrize(
+    ("address", "qualified"),
+    [
+        ("http://auth:4181", "http://auth.honeydue.svc.cluster.local:4181"),
+        ("http://auth/?to=http://a", "http://auth.honeydue.svc.cluster.local/?to=http://a"),
+        ("http://auth.honeydue:4181", None),
+        ("https://auth.vendor.net/check", None),
+    ],
+)
+def test_forward_auth_gets_a_name_that_traefik_can_resolve(
+    address: str, qualified: str | None
+) -> None:
+    middleware = Middleware.model_validate({"forwardAuth": {"address": address}})
+    assert options_of(middleware) == {"address": qualified or address}
