@@ -137,7 +137,11 @@ def _fix_for(log: str) -> str:
     fixes = {
         "password authentication failed": "correct the database password in the stack config",
         "PooledConnection": f"set honeydue:database.directHost: {BOOK}#set-it-up",
-        "RowLevelSecurity": "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS",
+        "RowLevelSecurity": (
+            "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS. Either also "
+            "shows every row to the application. If it relies on these policies to separate its "
+            "users, use your database provider's backups instead"
+        ),
         "LockConflict": (
             "if a migration needed the lock, rerun the command. If the application often locks "
             "tables, use DELETE instead of TRUNCATE, or let the application wait longer for the "

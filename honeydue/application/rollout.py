@@ -342,6 +342,7 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
             raise PlatformError(
                 f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
                 f"{commands.ops('status')}\n"
-                "       To unblock it now (only if that server is powered off or deleted): "
+                "       To unblock it now (only if that server is powered off or deleted, "
+                f"or else {name} will run twice): "
                 f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",
             )

@@ -114,13 +114,14 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Left
     disable = f"pulumi config set -s {commands.full_name(stack)} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
     if denied:
-        return f"{denied}\n  To disable the rate limit instead: {disable}"
+        return f"{denied}\n  Or disable the limit, and let one client flood the site: {disable}"
     if not ruleset:
         return ""
     if ruleset.name == cluster or not ruleset.rules:
         return LEFTOVER
     return (
-        "would replace the zone's own rate limiting rules (the free plan allows only one)\n"
+        "would replace the zone's own rate limiting rules (the free plan allows only one). "
+        "Without this limit, only those rules keep one client from flooding the site\n"
         f"  fix: {disable}"
     )
 
@@ -136,7 +137,8 @@ def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
         return (
             f"{denied}\n  If it already has that permission, create a team "
             "on the free plan at "
-            "https://one.dash.cloudflare.com\n  To disable the login instead: "
+            "https://one.dash.cloudflare.com\n"
+            "  Or disable the login, and let anyone reach the admin hosts: "
             f"pulumi config rm -s {commands.full_name(stack)} --path honeydue:dns.adminEmails"
         )
     return LEFTOVER if application else ""

@@ -46,7 +46,8 @@ class DnsSettings(Section):
     @classmethod
     def _only_in_a_managed_zone(cls, limit: int | None, earlier: ValidationInfo) -> int | None:
         if limit and earlier.data.get("manage_zone") is False:
-            refuse(((), "applies to the whole zone, but manageZone is false", "0"))
+            cause = "applies to the whole zone, but manageZone is false"
+            refuse(((), f"{cause}. Only the zone's own rules can stop a flood of requests", "0"))
         return limit
 
     @field_validator("admin_hosts")

@@ -230,7 +230,11 @@ def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterat
             REMOVE,
         )
     if config.singleton and config.replicas > 1:
-        yield ("singleton",), f"allows only one pod, but replicas is {config.replicas}", REMOVE
+        cause = (
+            f"is {config.replicas}, but singleton allows only one pod. It keeps work such as "
+            "scheduled tasks from running twice, so remove it only if the service prevents that"
+        )
+        yield ("replicas",), cause, "1"
 
 
 def _health_checks(service: Service, declared: Services) -> Iterator[Error]:
@@ -239,7 +243,8 @@ def _health_checks(service: Service, declared: Services) -> Iterator[Error]:
         yield ("healthcheck",), "is a command, which is only for services without a port", fix
     for index, path in enumerate(service.smoke_test):
         if all(service_for(declared, route.host, path) != service.name for route in service.routes):
-            yield ("smokeTest", index), "is not routed to this service on any of its hosts", REMOVE
+            fix = Advice("correct the path or the hosts. If you remove it, no deploy will test it")
+            yield ("smokeTest", index), "is not routed to this service on any of its hosts", fix
 
 
 def _calls(config: ServiceConfig, given: Mapping[str, Any]) -> Iterator[Error]:

@@ -206,7 +206,9 @@ class ReleaseRun:
         except OpsError as error:
             raise PlatformError(
                 f"no service was changed, because the backup failed: {error.what}",
-                f"{error.fix or commands.ops('status')}\n       Without a backup: "
+                f"{error.fix or commands.ops('status')}\n"
+                "       The backup lets you restore data that this release damages. "
+                "Without a backup: "
                 f"{operation.NO_BACKUP}=1 {commands.pulumi('up')}; "
                 f"or: {commands.ops('deploy --no-backup')}",
             ) from None

@@ -133,7 +133,7 @@ class Verification:
             command = f"{wanted.command} --no-verify"
         else:
             command = f"{operation.NO_VERIFY}=1 {commands.pulumi('up')}"
-        return f"\n  If you expect this, skip the verification: {command}"
+        return f"\n  If you expect this, give all users the release unverified: {command}"
 
     # During the rollouts
 
