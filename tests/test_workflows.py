@@ -66,3 +66,24 @@ def test_third_party_actions_are_pinned_by_commit() -> None:
     for file in (REPOSITORY / ".gitea").rglob("*.yaml"):
         for action in re.findall(r"uses: (?!\./)(.*)", file.read_text()):
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name
+
+
+@pytest.mark.parametrize(("author", "deployed"), [("deploy", "second"), ("anna", "first")])
+def test_a_second_deploy_waits_and_takes_only_the_first_ones_commit(
+    tmp_path: Path, author: str, deployed: str
+) -> None:
+    workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
+    assert workflow["concurrency"]["cancel-in-progress"] is False
+    commit = f"git -C origin -c user.name=a -c user.email={author}@localhost commit --allow-empty"
+    script = f"""
+        git init -q --initial-branch=main origin
+        {commit} -qm first
+        git clone -q --depth=1 "file://$PWD/origin" checkout
+        {commit} -qm second
+        cd checkout
+        {workflow["jobs"]["deploy"]["steps"][1]["run"]}
+        git log -1 --format=%s
+    """
+    machine = {"PATH": os.environ["PATH"]}
+    output = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, env=machine, text=True)
+    assert output.strip() == deployed

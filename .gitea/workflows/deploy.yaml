@@ -11,6 +11,11 @@ on:
       service:
         description: Service to deploy the commit to, if it is built from a separate repository
 
+# Needs Gitea 1.26. A new run replaces a waiting one, so previews have a group of their own.
+concurrency:
+  group: deploy-${{ github.event_name }}
+  cancel-in-progress: false
+
 jobs:
   deploy:
     runs-on: honeydue-production
@@ -25,6 +30,14 @@ jobs:
       AWS_SECRET_ACCESS_KEY: ${{ secrets.AWS_SECRET_ACCESS_KEY }}
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+      - name: get the settings of the previous run
+        # It may have committed them while this run waited. Nobody has approved any other commit.
+        if: github.event_name == 'workflow_dispatch'
+        run: |
+          git fetch --quiet origin main
+          if [ "$(git log --format=%ae HEAD...FETCH_HEAD | sort -u)" = deploy@localhost ]; then
+            git merge --quiet --ff-only FETCH_HEAD
+          fi
       - uses: ./.gitea/actions/setup
       - env:
           APPLICATION: ${{ secrets.APPLICATION }}
