@@ -46,6 +46,7 @@ from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError
 
 BUILDER: Final = "honeydue-builder"
+PROGRESS: Final = "build: "  # the prefix of the lines that `ops` shows while the build runs
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
 SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrides nothing
@@ -261,8 +262,10 @@ def build_lock() -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            print("waiting for another build to finish", file=sys.stderr, flush=True)
+            waiting = f"waiting for another build on this machine. To find it: lsof {lock.name}"
+            print(PROGRESS + waiting, file=sys.stderr, flush=True)
             fcntl.flock(lock, fcntl.LOCK_EX)
+            print(f"{PROGRESS}starting, as the other build has ended", file=sys.stderr, flush=True)
         yield
 
 

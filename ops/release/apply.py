@@ -15,6 +15,7 @@ from honeydue.clients.log_lines import sanitize
 from honeydue.config import operation
 from honeydue.errors import OpsError
 from honeydue.health import requests
+from honeydue.images import build
 from honeydue.release.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster.consent import Live
@@ -91,8 +92,10 @@ def progress_in(event: EngineEvent) -> str:
     if step and "Command::release" in step.urn and step.op.value.startswith("create"):
         return "" if operation.is_rollback() else "building any images that are not in the registry"
     diagnostic = event.diagnostic_event
-    if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral and not diagnostic.urn:
-        return sanitize(without_marks(diagnostic.message))
+    if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral:
+        line = sanitize(without_marks(diagnostic.message))
+        # The command provider reports each line of a build's output as the resource's status.
+        return line if not diagnostic.urn or line.startswith(build.PROGRESS) else ""
     return ""
 
 

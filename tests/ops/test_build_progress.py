@@ -1,0 +1,40 @@
+"""What `ops deploy` shows of a running build."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from pulumi.automation.events import DiagnosticEvent, EngineEvent
+
+from honeydue.images import build
+from ops.release.apply import progress_in
+from rehearsal.home import REPOSITORY
+
+
+def shown(line: str) -> str:
+    status = DiagnosticEvent(line, "never", "info", urn="Command::release", ephemeral=True)
+    return progress_in(EngineEvent(0, 0, diagnostic_event=status))
+
+
+def test_a_build_reports_that_it_waits_for_another(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    script = "from honeydue.images.build import build_lock\nwith build_lock(): pass"
+    with build.build_lock():
+        second = subprocess.Popen(
+            [sys.executable, "-c", script],
+            cwd=REPOSITORY,
+            env={**os.environ, "TMPDIR": str(tmp_path)},
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+        assert second.stderr
+        waiting = second.stderr.readline()
+    assert "starting" in shown(second.communicate()[1])
+    assert "waiting for another build" in shown(waiting)
+    assert shown('{"images": {}}') == ""
