@@ -56,6 +56,20 @@ def errors(settings: Settings) -> Iterator[Error]:
     yield from _duplicate_variables(settings)
 
 
+def deploy_errors(declared: Services) -> Iterator[Error]:
+    """Reject a read-only mount above the ServiceAccount token.
+
+    /var/run links to /run in most images. A restore is exempt, as its image may have no such link.
+    """
+    token = "/run/secrets/kubernetes.io/serviceaccount"
+    for service in declared.values():
+        for path in service.files if service.reads_pods else ():
+            if any(services.is_under(one, path) for one in (token, f"/var{token}")):
+                cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
+                fix = Advice("use a different path, such as /etc/secrets, or mount single files")
+                yield ("services", service.name, "files", path), cause, fix
+
+
 def _database_errors(settings: Settings) -> Iterator[Error]:
     users = [
         f"service {service.name}" for service in settings.services.values() if service.database

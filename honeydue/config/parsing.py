@@ -30,6 +30,7 @@ def parse(
     *,
     written: Mapping[str, object] | None = None,
     spelled: Mapping[str, object] | None = None,
+    is_deploy: bool = False,
 ) -> Settings:
     """Return the validated settings, or raise a `SettingsError` that lists every problem.
 
@@ -37,7 +38,8 @@ def parse(
 
     Two optional views of the stack file enable more checks. `written` has its secrets still
     encrypted, to detect plaintext ones. `spelled` has each value exactly as typed, to detect
-    numbers that YAML changes (010 becomes 8).
+    numbers that YAML changes (010 becomes 8). `is_deploy` adds the rules that a stored release
+    need not meet.
     """
     given = {_short(key): value for key, value in decoded(config).items()}
     declared, service_errors = read_services(stack, given)
@@ -47,6 +49,7 @@ def parse(
     ]
     settings, section_errors = _read_sections(stack, given, declared)
     errors += checks.errors(settings) if settings else section_errors
+    errors += checks.deploy_errors(declared) if is_deploy else ()
     if errors or not settings:
         raise _report(stack, errors)
     return settings

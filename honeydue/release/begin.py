@@ -158,7 +158,9 @@ def load_settings() -> Settings:
     written = yaml.safe_load(source).get("config")
     spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as a string
     try:
-        settings = parsing.parse(stack, everything, written=written, spelled=spelled)
+        settings = parsing.parse(
+            stack, everything, written=written, spelled=spelled, is_deploy=True
+        )
     except SettingsError as error:
         problem = str(error)
     else:

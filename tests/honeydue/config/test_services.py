@@ -137,3 +137,16 @@ def test_a_public_variable_that_misses_the_build_gets_a_warning() -> None:
     built = with_service("new", build={"args": public}, environment=public)
     prebuilt = with_service("other", image=FOREIGN, environment=public)
     assert list(warnings(settings(built, prebuilt))) == []
+
+
+@pytest.mark.parametrize("path", ["/run/secrets", "/var/run/secrets", "/run"])
+def test_a_deploy_rejects_a_mount_that_covers_the_token_for_reading_pods(path: str) -> None:
+    def deploy(**fields: Any) -> None:
+        stored = settings(with_service("api", **fields))
+        parse("prod", stored.config, is_deploy=True)
+
+    deploy(files={path: {"secrets": "all"}})
+    deploy(files={f"{path}/key": {"secret": "SECRET_KEY"}}, readsPods=True)
+    settings(with_service("api", files={path: {"secrets": "all"}}, readsPods=True))
+    with pytest.raises(SettingsError, match=r"(?s)services.api.files.*readsPods"):
+        deploy(files={path: {"secrets": "all"}}, readsPods=True)
