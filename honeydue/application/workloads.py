@@ -171,6 +171,7 @@ class Workloads(pulumi.ComponentResource):
         A `preDeploy` CronJob is always suspended. Deploys use it as the template for a one-off Job.
         """
         pod = self._pod(service)
+        is_paused = service.suspend or service.name in self._args.stopped
         return batch.CronJob(
             f"{self._name}-{service.name}",
             metadata=self._metadata(service, pod),
@@ -178,7 +179,7 @@ class Workloads(pulumi.ComponentResource):
                 "schedule": service.schedule or "0 0 1 1 *",
                 "time_zone": "Etc/UTC",
                 "concurrency_policy": "Forbid",
-                "suspend": not service.schedule or service.name in self._args.stopped,
+                "suspend": is_paused or not service.schedule,
                 "job_template": {
                     "metadata": {"labels": labels(service.name)},
                     # Do not retry before the next scheduled run: the command may not be idempotent.

@@ -115,6 +115,7 @@ def _check(
     written = {field: value for field, value in fields.items() if value is not None}
     yield from _source(service, written, configs)
     yield from _contradictions(configs[name], written)
+    yield from _suspension(service, written)
     yield from _calls(configs[name], given)
     yield from _calls_of_pre_deploy(service)
     yield from _hosts(service, declared, zone)
@@ -235,6 +236,12 @@ def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterat
             "scheduled tasks from running twice, so remove it only if the service prevents that"
         )
         yield ("replicas",), cause, "1"
+
+
+def _suspension(service: Service, written: Mapping[str, Any]) -> Iterator[Error]:
+    if service.suspend and "schedule" not in written:
+        fix = Advice("remove it. To stop this service, set replicas: 0")
+        yield ("suspend",), "applies only to a service with a schedule", fix
 
 
 def _health_checks(service: Service, declared: Services) -> Iterator[Error]:

@@ -229,6 +229,8 @@ class ServiceConfig(Section):
         default=None, examples=["'0 3 * * *'"]
     )
     """Cron expression, in UTC. The service runs as a CronJob, one run at a time."""
+    suspend: Boolean = False
+    """Pauses the `schedule`. A run in progress finishes, and missed runs are skipped."""
     replicas: Integer = Field(default=1, ge=0)
     """Number of pods."""
     singleton: Boolean = False
@@ -396,7 +398,7 @@ class Service(ServiceConfig):
             return None
         defaults = (
             *("port", "hosts", "healthcheck", "smoke_test"),
-            *("replicas", "schedule", "singleton", "primary", "pre_deploy"),
+            *("replicas", "schedule", "suspend", "singleton", "primary", "pre_deploy"),
         )
         return self.model_copy(
             update={

@@ -36,7 +36,7 @@ class Scaling:
 
     def __init__(self, move: Move | None, services: Services, written: Mapping[str, Any]) -> None:
         moving = workers(move, services) if move else []
-        self._replicas = {service.name: service.replicas for service in moving}
+        self._workers = {service.name: service for service in moving}
         expected = {"users": move.users, "worker": move.worker, **written} if move else {}
         self._is_under_way = expected.get("users") != expected.get("worker")
         self._is_here = expected.get("worker") == "new"
@@ -44,11 +44,11 @@ class Scaling:
     def expected(self, manifest: Manifest, live: Manifest) -> Manifest:
         """Return the manifest with the `replicas` or `suspend` value that `ops move` has set."""
         field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
-        if not field or name_in(manifest) not in self._replicas:
+        if not field or name_in(manifest) not in self._workers:
             return manifest
         value = {
-            "replicas": self._replicas[name_in(manifest)] * self._is_here,
-            "suspend": not self._is_here,
+            "replicas": self._workers[name_in(manifest)].replicas * self._is_here,
+            "suspend": self._workers[name_in(manifest)].suspend or not self._is_here,
         }[field]
         value = live["spec"][field] if self._is_under_way else value
         return {**manifest, "spec": {**manifest["spec"], field: value}}

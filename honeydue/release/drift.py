@@ -94,14 +94,31 @@ class Drift:
         return self.live["spec"]["replicas"] if self._reported_fields == ["spec.replicas"] else None
 
     @property
-    def adoption(self) -> str:
-        """The `pulumi config set` command that makes a manually changed replica count permanent.
+    def is_suspended(self) -> bool:
+        """True if the only reported change is that a CronJob was suspended."""
+        return self._reported_fields == ["spec.suspend"] and bool(self.live["spec"]["suspend"])
 
-        Empty for any other kind of drift.
-        """
-        if self.replicas is None or ":Workloads$" not in self.urn:
-            return ""
-        return commands.pulumi(f"config set --path {SERVICES}.{self.name}.replicas {self.replicas}")
+    @property
+    def setting(self) -> dict[str, int | bool]:
+        """The setting that keeps a service scaled or suspended. Empty for any other drift."""
+        if ":Workloads$" not in self.urn:
+            return {}
+        if self.is_suspended:
+            return {f"{SERVICES}.{self.name}.suspend": True}
+        return {} if self.replicas is None else {f"{SERVICES}.{self.name}.replicas": self.replicas}
+
+    @property
+    def adoption(self) -> str:
+        """The `pulumi config set` command for `setting`, or ""."""
+        return " && ".join(
+            commands.pulumi(f"config set --path {key} {str(value).lower()}")
+            for key, value in self.setting.items()
+        )
+
+    @property
+    def kept_state(self) -> str:
+        """Describes what `setting` keeps: `suspended`, or `at 2 replicas`."""
+        return "suspended" if self.is_suspended else f"at {self.replicas} replicas"
 
     @property
     def missing_route(self) -> str:

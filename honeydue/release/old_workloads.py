@@ -55,7 +55,7 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
     zero is a candidate. There are none if `service` already runs under its current name.
     """
     running, replaceable = _schedules(cluster) if service.schedule else _singletons(cluster)
-    if service.name in running:
+    if service.name in running or service.suspend:
         return []
     kept = {other.name for other in declared.values() if other.replicas}
     return sorted(replaceable - kept - {*RESERVED})

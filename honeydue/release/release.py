@@ -20,6 +20,7 @@ from honeydue.config.settings import Settings
 _NOT_IN_A_POD: Final = {
     *("build", "image", "image_service", "extends", "pre_deploy", "schedule", "smoke_test"),
     *("replicas", "singleton", "hosts", "middlewares", "calls", "egress", "expose", "stage"),
+    "suspend",
 }
 _PROTECTIONS: Final = {
     **dict.fromkeys((*middlewares.PASSWORDS, "forwardAuth"), "its password"),

@@ -65,7 +65,7 @@ def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
     for service in sorted(idle.working()) if idle.identity else ():
         cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"
         yield Finding(service, f"runs in the {idle.name} cluster", "", cause, fix)
-    wanted = {service.name for service in serving.workers.values() if service.replicas}
+    wanted = {one.name for one in serving.workers.values() if one.replicas and not one.suspend}
     for service in sorted(wanted - serving.working()) if serving.identity else ():
         yield Finding(
             service,

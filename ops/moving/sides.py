@@ -121,7 +121,7 @@ class ClusterSide:
 
         for name, service in self.workers.items():
             spec = (
-                {"suspend": not running}
+                {"suspend": service.suspend or not running}
                 if service.schedule
                 else {"replicas": service.replicas * running}
             )

@@ -147,8 +147,8 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     """Yield warnings about emergency fixes that will not be in effect after a restore.
 
     There are two cases. A failed deploy overwrote a manual change in the cluster, and the restore
-    will not bring that change back. Or the operator stopped a service with `replicas: 0`, and the
-    restore will start the service again.
+    will not bring that change back. Or the operator stopped a service with `replicas: 0` or
+    `suspend`, and the restore will start the service again.
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
@@ -161,6 +161,8 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     for name in plan.settings.services:
         if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:
             yield Danger(f"{name} was stopped with `replicas: 0`, and will be started again")
+        if plan.changes.get(f"{SERVICES}.{name}.suspend", [None])[0] in (True, "true"):
+            yield Danger(f"{name} was paused with `suspend: true`, and will be scheduled again")
 
 
 def _targeted_changes(plan: Plan) -> Iterator[Danger]:

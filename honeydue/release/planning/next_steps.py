@@ -287,7 +287,7 @@ def safer_steps(
     steps = [danger.alternative for danger in found if danger.alternative]
     situation = replace(situation, drifts=plan.drifts)
     if plan.target:
-        steps += _keeping_replicas(situation, plan)
+        steps += _keeping_manual_changes(situation, plan)
     if plan.target and plan.deploys:
         is_rebuild = plan.operation.action == "rebuild"
         others = _from_file(situation, plan, command) if is_rebuild else code_only_steps(plan)
@@ -295,13 +295,12 @@ def safer_steps(
     return [*dict.fromkeys(steps)]
 
 
-def _keeping_replicas(situation: Situation, plan: Plan) -> Iterator[Step]:
-    """Offer a deploy that keeps a manual replica count, because a restore ignores the file."""
+def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
+    """Offer a deploy that keeps a manual scaling or pause, because a restore ignores the file."""
     for drift in (one for one in plan.reverted_changes if one.adoption):
         command = f"{drift.adoption} && {commands.ops('deploy --settings-only')}"
-        step = Step(f"to keep {drift.name} at {drift.replicas} replicas", command)
-        change = {f"{SERVICES}.{drift.name}.replicas": drift.replicas}
-        yield from _deploying(situation, step, change).steps
+        step = Step(f"to keep {drift.name} {drift.kept_state}", command)
+        yield from _deploying(situation, step, {**drift.setting}).steps
 
 
 def code_only_steps(plan: Plan) -> Iterator[Step]:

@@ -189,6 +189,8 @@ class Plan:
         """Return True if a manual change in the cluster matches the settings being deployed."""
         if drift.replicas is not None and drift.name in self.settings.services:
             return self.settings.services[drift.name].replicas == drift.replicas
+        if drift.is_suspended and drift.name in self.settings.services:
+            return self.settings.services[drift.name].suspend
         if drift.missing_route:  # A deploy deletes replaced routes before its smoke test.
             return any(drift.missing_route not in old.routes for old in self._running)
         return False

@@ -145,8 +145,8 @@ def _drift(plan: Plan) -> Iterator[Line]:
     for drift in plan.drifts:
         if drift in plan.reverted_changes:
             yield "drift", f"{drift.name} will be reset: {drift}"
-        elif drift.is_manual and drift.replicas is not None:
-            yield "drift", f"{drift.name} will stay at {drift.replicas} replicas, as now configured"
+        elif drift.is_manual and drift.setting:
+            yield "drift", f"{drift.name} will stay {drift.kept_state}, as now configured"
         else:
             yield "cleanup", f"{drift.name} was left out of sync by an unfinished run"
 

@@ -42,6 +42,7 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("environment", "each other", {"environment": {"A": "$(B)", "B": "$(A)"}}),
     ("command", "list", {"command": "migrate up"}),
     ("schedule", "cron expression", {"schedule": "0 25 * * *"}),
+    ("suspend", "replicas: 0", {"suspend": True}),
     ("memory", "memory 512Mi", {"memory": 512}),
     ("replicas", "running twice", {"singleton": True, "replicas": 2}),
     ("replicas", "services.new.replicas 1", {"singleton": True, "replicas": 2}),

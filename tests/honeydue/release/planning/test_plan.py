@@ -443,3 +443,20 @@ def test_a_setting_during_an_unfinished_rollback_runs_no_old_migration() -> None
     plan = production.run(production.plan_rollback(), "times out").plan(edited(FIRST, {PORT: "1"}))
     assert not plan.migrations
     assert "revision 2 (bbbbbbb) ran a migration" in str(summarize(plan))
+
+
+def test_a_paused_job_is_never_resumed_without_consent() -> None:
+    job = {"services.digest": {"extends": "api", "schedule": "0 3 * * *"}}
+    live = {"metadata": {"name": "digest"}, "spec": {"suspend": True}}
+    drift = Drift("CronJob", "", {**live, "spec": {}}, live, ["spec.suspend"], urn=":Workloads$")
+    assert drift.adoption.endswith("honeydue:services.digest.suspend true")
+    production = replace(after(job), drifts=(drift,))
+    assert production.plan(edited(FIRST, {**job, "services.api.cpu": "1"})).reverted_changes == [
+        drift
+    ]
+
+    plan = production.plan(edited(edited(FIRST, job), {"services.digest.suspend": True}))
+    assert plan.deploys
+    assert (texts(plan), plan.restarts) == ([], [])
+    (text,) = texts(production.run(plan).plan_rollback())
+    assert "digest was paused" in text
