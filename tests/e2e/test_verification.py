@@ -124,7 +124,8 @@ def test_smoke_test_paths_protect_a_quiet_production(operator: Operator) -> None
 def test_pods_that_an_update_of_this_repository_replaces_are_verified(operator: Operator) -> None:
     set_constant(operator, "honeydue.application.pods.CALLEE_SECONDS", 21)
     text = output_of(operator, *UP)
-    assert re.search("(?s)restart +api, worker\n.*A rollback cannot undo.*api: canary:", text)
+    assert re.search("(?s)restart +api, worker\n.*A rollback cannot undo", text)
+    assert "api: the canary was promoted" in text
     assert "smokeTest: [/login]" in text
     assert operator.revisions()[-1]["rerendered"] == ["api", "worker"]
     assert not operator.changes()

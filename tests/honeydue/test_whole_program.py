@@ -79,7 +79,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
         )
     ]
     assert [urn for urn in shown if not any(name in urn for name in new)] == [
-        urn for urn in after if urn.endswith("Stash::infrastructure")
+        urn for urn in after if urn.endswith(("Stash::infrastructure", "Patch::coredns"))
     ]
 
 

@@ -21,7 +21,7 @@ def workloads(*changes: sample.Change) -> dict[str, Recorded]:
     return {
         resource.inputs["metadata"]["name"]: resource
         for resource in declared(*changes)
-        if "template" in resource.inputs.get("spec", {})
+        if "template" in resource.inputs.get("spec", {}) and not resource.type.endswith("Patch")
     }
 
 

@@ -92,18 +92,22 @@ class Verification:
         Remove any canary pod that an interrupted deploy left behind.
         """
         plan = self._plan
-        # A deploy that recorded its own failure has already saved its pods' logs and events.
-        is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
-        is_suspect = plan.is_rollback or plan.history.unfinished
-        reason = f"Saved before revision {plan.history.next_number} replaced these pods."
-        if is_suspect and not is_saved and (file := self._save({*plan.restarts}, reason)):
-            pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
+        self._save_suspect_pods()
         for deployment in self._cluster.all(Deployment) if plan.history.unfinished else ():
             if is_in_canary(deployment):
                 report(f"{label(deployment)}: removing the canary of the interrupted run")
                 canary.abort(self._cluster, label(deployment))
         if self._period:
             self._earlier_pods = [pod for pod in self._cluster.all(Pod) if not is_terminating(pod)]
+
+    def _save_suspect_pods(self) -> None:
+        plan = self._plan
+        # A deploy that recorded its own failure has already saved its pods' logs and events.
+        is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
+        is_suspect = plan.is_rollback or plan.history.unfinished
+        reason = f"Saved before revision {plan.history.next_number} replaced these pods."
+        if is_suspect and not is_saved and (file := self._save({*plan.restarts}, reason)):
+            pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
 
     def measure_baseline(self) -> dict[str, Counts]:
         """Read what each public service's new pods will be compared with, unless that is done.

@@ -17,8 +17,9 @@ from tests.support.declared import declared, pod, selects, workloads
 from tests.support.golden import agrees
 
 HOSTS = {"api": "api.myhoneydue.com", "admin": "admin.myhoneydue.com"}
-EVERY = ["admin", "api", "redis", "worker"]
+EVERY = ["admin", "api", "redis", "redis-standby", "worker"]
 every_workload = pytest.mark.parametrize("name", EVERY)
+every_serving_workload = pytest.mark.parametrize("name", sorted({*EVERY} - {"redis-standby"}))
 
 
 def test_these_tests_know_every_workload() -> None:
@@ -58,7 +59,7 @@ def test_the_api_server_refuses_all_that_is_not_restricted() -> None:
 def test_each_service_runs_its_image_by_digest_after_its_dependencies(name: str) -> None:
     workload = workloads()[name]
     (container,) = pod(workload)["containers"]
-    place = "public.ecr.aws/docker/library" if name == "redis" else "gitea.treytartt.com/admin"
+    place = "public.ecr.aws/docker/library" if "redis" in name else "gitea.treytartt.com/admin"
     assert re.fullmatch(rf"{place}/[a-z0-9:.-]+@sha256:[0-9a-f]{{64}}", container["image"])
     # Only the pod's ConfigMaps, Secrets and PriorityClass have names with these prefixes.
     names = {*re.findall(r'"((?:honeydue|gitea)-[\w-]+)"', json.dumps(pod(workload)))}
@@ -80,7 +81,7 @@ def test_the_api_starts_behind_its_policies_and_the_others_when_it_is_healthy() 
     assert all(by_name["api"].urn in by_name[name].depends_on for name in ("worker", "admin"))
 
 
-@every_workload
+@every_serving_workload
 def test_neither_a_release_nor_a_drain_takes_all_pods_away(name: str) -> None:
     spec = workloads()[name].inputs["spec"]
     budgets = [budget.inputs["spec"] for budget in declared().all("PodDisruptionBudget")]
@@ -124,7 +125,7 @@ def test_a_single_node_gets_the_declared_replicas_and_one_coredns() -> None:
     assert "redis-standby" not in workloads(one_node)
 
 
-@every_workload
+@every_serving_workload
 def test_probes_spare_a_busy_pod_and_a_terminating_one_finishes_its_requests(name: str) -> None:
     workload = workloads()[name]
     (container,) = pod(workload)["containers"]
@@ -167,9 +168,10 @@ def test_two_nodes_are_enough_for_a_release() -> None:
     CoreDNS and metrics-server request 350m and 474 MiB.
     """
     cpu, memory = 350, 474
-    for workload in workloads().values():
+    for name, workload in workloads().items():
         spec = workload.inputs["spec"]
-        pods = spec["replicas"] + (spec["strategy"]["type"] == "RollingUpdate")
+        # Redis has finished its rollout before its standby and the services begin theirs.
+        pods = spec["replicas"] + (spec["strategy"]["type"] == "RollingUpdate" and name != "redis")
         for container in pod(workload)["containers"]:
             requests, limits = (container["resources"][key] for key in ("requests", "limits"))
             assert limits == {"memory": requests["memory"]}, "no pod is throttled, or evicted"

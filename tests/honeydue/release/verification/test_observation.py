@@ -159,7 +159,8 @@ def test_a_migration_is_observed_on_services_that_keep_their_pods(start: Start) 
 def test_a_path_that_the_old_code_fails_too_is_only_a_warning(start: Start) -> None:
     world = World()
     world.later = [*world.before * 2, ("failed", 0, "/export")]
-    verification = start(world)
+    verification = start(world, after({}).plan(SETTING))
+    verification.roll_out("api", no_report)
     with mock.patch("pulumi.log.warn") as warn:
         verification.finish(no_report)
     assert "failed: GET /export" in warn.call_args.args[0]
