@@ -135,7 +135,8 @@ def _declare_registry(hetzner: FakeHetzner, forge: Forge) -> None:
 
 
 def _declare_silence(hetzner: FakeHetzner, cluster: LocalDatacenter) -> None:
-    def silence(call: Call, name: str) -> Reply:
+    def silence(call: Call) -> Reply:
+        name = call.matched["name"]
         managers = {node.machine.name: node for node in cluster.nodes() if node.layout}
         if name in managers:
             managers[name].silence(is_silent=call.method == "PUT")

@@ -36,6 +36,7 @@ def lose(operator: Operator, service: str) -> silent_node.Outage:
         f"the last failure after {outage.last_failure:.0f} s",
     )
     output_of(operator, *KUBECTL, "get", "pods", "--output=wide")
+    output_of(operator, *KUBECTL, "logs", "--timestamps", "--limit-bytes=1500", "deployment/redis")
     silent_node.reconnect(operator, node)
     queued = queued_tasks(operator)
     assert earlier <= queued
