@@ -10,7 +10,9 @@
 #   synced    the standby's readiness probe
 #
 # Only a pod that is silent and not Ready counts as lost. The file `master` has the address of the
-# pod that this one replicates, and `unsynced` exists until its keys have arrived.
+# pod that this one replicates, and `unsynced` exists until its keys are on its disk.
+# A standby's file `contact` has the time when it last heard from a master, and the masters that it
+# has replicated, newest first. Other pods read that from its process title, since keys are not ours.
 # The password is REDISCLI_AUTH.
 set -eu
 cd "$DATA"
@@ -24,7 +26,7 @@ is_ready() { addresses "$SERVICE" | grep -qxF "$1"; }
 
 info_of() { timeout 2 redis-cli -h "$1" INFO 2> /dev/null | tr -d '\r'; }
 field() { echo "$2" | sed -n "s/^$1://p"; }
-configuration() { basename "$(field config_file "$1")"; }
+title_of() { timeout 2 redis-cli -h "$1" CONFIG GET proc-title-template 2> /dev/null | tail -1; }
 
 # Prints a Service's other pods. An answer without this pod is too old, or is none at all.
 others_in() {
@@ -44,30 +46,24 @@ state_of() {
   esac
 }
 
-# Prints for how many seconds the replica with this INFO has not heard from its master, if it knows.
-silence_in() { field 'master_\(last_io_seconds_ago\|link_down_since_seconds\)' "$1" | grep -v - || true; }
-
-# Sets `standby` to the standby with the newest data, and `about` to its INFO. The standbys that
-# cannot tell are in `unanswered`. There are several during a rollout, or when a lost node returns.
+# Sets `standby` to the standby with the newest data, and `heard` and `former` from its `contact`.
+# Those that cannot tell are in `unanswered`. There are several in a rollout, or after a lost node.
 find_standby() {
-  standby="" about="" unanswered="" newest=1000000000
+  standby="" heard=0 former="" unanswered=""
   for candidate in $(standbys); do
-    info=$(info_of "$candidate")
-    age=$(silence_in "$info")
-    if [ "$(configuration "$info") $(field loading "$info")" != "standby.conf 0" ]; then
+    read -r kind time _ earlier << END
+$(title_of "$candidate")
+END
+    if [ "$kind" != standby ]; then
       unanswered="$unanswered $candidate"
-    elif [ -n "$age$(field 'db[0-9]*' "$info")" ] && [ "${age:=999999999}" -lt "$newest" ]; then
-      standby=$candidate about=$info newest=$age
+    elif [ "$time" -gt "$heard" ]; then
+      standby=$candidate heard=$time former=$earlier
     fi
   done
 }
 
-# Succeeds if the standby has moved on to a later master, as when this peer's lost node returns.
-is_outdated() {
-  followed=$(field master_host "$about")
-  [ "${followed:-$1}" != "$1" ] && ! is_ready "$1" &&
-    [ "$(field master_replid "$(info_of "$1")")" != "$(field master_replid "$about")" ]
-}
+# Succeeds if the standby has moved on from this peer to a later master, as when a lost node returns.
+is_outdated() { echo "$former" | grep -qwF "$1" && ! is_ready "$1"; }
 
 # Prints the peer that is the master, and prefers one that clients use.
 other_master() {
@@ -101,10 +97,11 @@ copy_standby() {
 
 # Succeeds with `copied`. Otherwise it sets `waiting` if a peer may still have the data.
 copy_from_peers() {
-  silence=$(silence_in "$about")
+  since=$began # The standby may have missed its master for longer.
+  if [ -n "$standby" ] && [ "$heard" -lt "$since" ]; then since=$heard; fi
   for peer in $(peers); do
     is_outdated "$peer" && continue
-    if has_passed "$began" "$PATIENCE" || [ "${silence:-0}" -ge "$PATIENCE" ]; then
+    if has_passed "$since" "$PATIENCE"; then
       case $(state_of "$peer") in
         master) ;;
         silent)
@@ -179,6 +176,20 @@ take_over_from() {
   fi
 }
 
+is_behind_the_standby() {
+  find_standby
+  [ -n "$standby" ] && ours=$(info_of "$POD_IP") && theirs=$(info_of "$standby") &&
+    [ "$(field master_replid "$ours")" = "$(field master_replid "$theirs")" ] &&
+    [ "$(field master_repl_offset "$ours")" -lt "$(field master_repl_offset "$theirs")" ]
+}
+
+# After a full synchronization, the files stay empty until Redis has rewritten them.
+confirm_sync() {
+  [ -e unsynced ] || return 0
+  finished='aof_rewrite_in_progress:0|aof_rewrite_scheduled:0|aof_last_bgrewrite_status:ok'
+  [ "$(redis-cli INFO persistence | grep -cE "$finished")" = 3 ] && rm -f unsynced
+}
+
 # Runs beside a replica until it is the master.
 follow() {
   answered=$(now)
@@ -195,14 +206,25 @@ follow() {
         redis-cli SHUTDOWN NOSAVE NOW FORCE # The next start looks for the data again.
         return
       fi
-      rm -f unsynced
+      is_behind_the_standby && copy_standby && redis-cli SHUTDOWN NOSAVE && return
       redis-cli REPLICAOF NO ONE
     elif has_passed "$answered" "$PATIENCE" && [ "$(state_of "$master")" = down ]; then
       copy_files "$master" && redis-cli SHUTDOWN NOSAVE && return
     fi || true
     sleep 0.2
   done
-  rm -f master unsynced
+  rm -f master
+  until confirm_sync; do sleep 0.2; done
+}
+
+record_contact() {
+  info=$(info_of "$POD_IP")
+  [ "$(field master_link_status "$info")" = up ] || return 1
+  masters=$({ field master_host "$info" && cut -s -d " " -f 2- contact | tr " " "\n"; } |
+    awk '!seen[$1]++' | head -4 | xargs)
+  contact="$(($(now) - $(field master_last_io_seconds_ago "$info"))) $masters"
+  echo "$contact" > "contact.$$" && mv "contact.$$" contact
+  redis-cli CONFIG SET proc-title-template "standby $contact" > /dev/null
 }
 
 # Runs beside the standby. Kubernetes has chosen the pod in the Service, and that pod has started
@@ -216,13 +238,14 @@ follow_the_service() {
       fi
     done
     sleep 2
+    record_contact || true
   done
 }
 
 # Prints the replicas that may become the master, which a standby never does.
 successors() {
   for replica in $(redis-cli INFO replication | sed -n 's/^slave[0-9]*:ip=\([^,]*\),.*/\1/p'); do
-    if [ "$(configuration "$(info_of "$replica")")" = redis.conf ]; then echo "$replica"; fi
+    case $(title_of "$replica") in "" | standby*) ;; *) echo "$replica" ;; esac
   done
 }
 
@@ -240,7 +263,7 @@ repair() {
     echo "damaged file: its end could not be read, and was cut off"
   else
     rm -r appendonlydir
-    echo "damaged file: nothing of it could be read, so Redis has started empty"
+    echo "damaged file: nothing of it could be read"
   fi
 }
 
@@ -261,12 +284,23 @@ use_the_copy() {
   mv copied appendonlydir
 }
 
+# What a repair cuts off would be cut off the standby too. So use its data, unless that is older.
+recover() {
+  written=$(stat -c %Y appendonlydir/* | sort -n | tail -1)
+  wait_for_a_standbys_data
+  if [ "$heard" -lt $((written - 4)) ]; then
+    repair
+    [ ! -e "$MANIFEST" ] || rm -rf copied
+  fi
+  use_the_copy
+}
+
 serve() {
-  exec redis-server "${0%/*}/$1" - << END
+  exec redis-server "${0%/*}/redis.conf" - << END
 requirepass $REDISCLI_AUTH
 masterauth $REDISCLI_AUTH
 replica-announce-ip $POD_IP
-${2-}
+${1-}
 END
 }
 
@@ -277,30 +311,28 @@ case $1 in
     [ ! -e unsynced ] || rm -rf appendonlydir master unsynced
     [ -e "$MANIFEST" ] || find_data
     use_the_copy
-    if is_damaged; then # What a repair cuts off must not be cut off the standby too.
-      wait_for_a_standbys_data
-      use_the_copy
-      repair
-    fi
-    [ -s master ] || serve redis.conf
+    if is_damaged; then recover; fi
+    [ -s master ] || serve
     follow > /dev/null 2>&1 &
-    serve redis.conf "replicaof $(cat master) 6379"
+    serve "replicaof $(cat master) 6379"
     ;;
   standby)
     repair
     [ -e "$MANIFEST" ] || touch unsynced
+    grep -qs '^[1-9]' contact || echo 1 > contact # After a power cut, the time may be unknown.
+    [ ! -e unsynced ] || echo 0 > contact
     follow_the_service > /dev/null 2>&1 &
-    serve standby.conf
+    serve "proc-title-template 'standby $(cat contact)'"
     ;;
   synced)
     redis-cli -e PING > /dev/null
-    [ ! -e unsynced ] || replication master_link_status:up
-    rm -f unsynced
+    [ ! -e unsynced ] || record_contact
+    confirm_sync
     ;;
   ready)
     redis-cli -e PING > /dev/null
     replication 'role:master|master_link_status:up'
-    rm -f unsynced
+    confirm_sync
     ;;
   stop)
     sleep "$DNS_SECONDS" # until clients that connect again find the new pod alone

@@ -59,8 +59,7 @@ def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str
     )
     if monitored:  # This user can read statistics but no key, so the heartbeat needs no secret.
         conf += "user heartbeat on nopass +info\n"
-    standby = f"{conf}repl-timeout {REDIS.patience_seconds}\n"
-    return {"redis.conf": conf, "standby.conf": standby, SCRIPT.name: SCRIPT.read_text()}
+    return {"redis.conf": conf, SCRIPT.name: SCRIPT.read_text()}
 
 
 def redis_service() -> core.ServiceSpecArgsDict:

@@ -369,6 +369,12 @@ def write_through(master: RedisPod, standby: RedisPod) -> None:
     master.dns.write_text(master.address)
     assert master.execute("SET", "writer", master.address) == "OK"
     soon(lambda: standby.execute("GET", "writer") == master.address)
+    soon(lambda: master.address in (standby.folder / "contact").read_text())
+
+
+def break_the_link(replica: RedisPod) -> None:
+    replica.execute("CONFIG", "SET", "masterauth", "wrong")
+    replica.execute("CLIENT", "KILL", "TYPE", "master")
 
 
 def test_a_handover_never_promotes_the_standby(pods: tuple[RedisPod, RedisPod], add: Add) -> None:
@@ -395,6 +401,8 @@ def test_a_returning_master_does_not_overwrite_what_its_successor_wrote(
     second.start_and_wait()
     write_through(second, standby)
     second.delete()
+    standby.end(signal.SIGTERM)
+    standby.start_and_wait()
     first.send_signal(signal.SIGCONT)
     third = add()
     assert (third.execute("GET", "writer"), third.execute("DBSIZE")) == (second.address, "20001")
@@ -408,13 +416,12 @@ def test_a_lost_standby_stops_no_write_and_is_not_copied_when_it_returns(
     lost = add(is_standby=True)
     lost.send_signal(signal.SIGSTOP)
     assert old.execute("SET", "a", "b") == "OK"
-    old.execute("ACL", "SETUSER", "other", "on", "nopass")  # a user that cannot replicate
     lost.send_signal(signal.SIGCONT)
-    lost.execute("CONFIG", "SET", "masteruser", "other")
-    old.execute("CLIENT", "KILL", "TYPE", "replica")
+    break_the_link(lost)
     time.sleep(3)
-    write_through(old, add(is_standby=True))
+    write_through(old, current := add(is_standby=True))
     old.delete()
+    current.execute("REPLICAOF", "NO", "ONE")  # An earlier copy was interrupted.
     new.start_and_wait()
     assert new.execute("GET", "writer") == old.address
 
@@ -425,7 +432,6 @@ def test_a_new_pod_does_not_start_empty_while_the_standby_is_away(
 ) -> None:
     old, new = pods
     standby = add(is_standby=True)
-    soon(lambda: "aof_rewrite_in_progress:0\naof_rewrite_scheduled:0" in standby.execute("INFO"))
     old.delete()
     standby.send_signal(signal.SIGSTOP)
     if fault == "restarts":
@@ -445,7 +451,9 @@ def test_a_master_with_an_unreadable_file_restarts_from_the_standby(
     pod, standby = pods[0], add(is_standby=True)
     pod.end()
     for file in pod.folder.glob("appendonlydir/*.incr.aof"):
+        before = file.stat()
         file.write_bytes(bytes(4096))
+        os.utime(file, (before.st_atime, before.st_mtime))
     pod.start_and_wait()
     write_through(pod, standby)
     assert standby.execute("DBSIZE") == "20001"
@@ -464,3 +472,43 @@ def test_a_new_pod_that_loses_the_old_one_during_the_copy_uses_the_standby(
     new.process.wait(60)
     new.start_and_wait()
     assert new.execute("DBSIZE") == "20000"
+
+
+def test_a_repairable_file_is_not_replaced_by_a_stale_standby(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    pod = pods[0]
+    break_the_link(add(is_standby=True))
+    time.sleep(6)
+    pod.execute("SET", "later", "kept")
+    pod.end()
+    (file,) = pod.folder.glob("appendonlydir/*.incr.aof")
+    file.write_bytes(file.read_bytes() + bytes(4096))
+    pod.start_and_wait()
+    assert pod.execute("GET", "later") == "kept"
+
+
+def test_a_successor_that_lags_behind_the_standby_takes_its_data(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    old, new = pods
+    standby = add(is_standby=True)
+    new.start_and_wait()
+    break_the_link(new)
+    write_through(old, standby)
+    old.delete()
+    assert new.process
+    new.process.wait(60)
+    new.start_and_wait()
+    assert new.execute("GET", "writer") == old.address
+
+
+def test_a_new_pod_is_not_ready_until_its_keys_are_on_its_disk(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    new = pods[1]
+    with (new.folder / "redis.conf").open("a") as conf:
+        conf.write("rdb-key-save-delay 10000\n")
+    new.start()
+    soon(lambda: new.execute("DBSIZE") == "20000")
+    assert not new.step("ready")
