@@ -187,3 +187,11 @@ def test_a_full_redis_deletes_no_lock_of_the_queue_and_can_rewrite_its_file() ->
     own = RedisSettings(memory="2Gi", eviction_policy="allkeys-lru")
     assert "maxmemory 2048mb\nmaxmemory-policy allkeys-lru\n" in redis_files(own)["redis.conf"]
     assert "'limits': {'memory': '3072Mi'}" in str(redis_deployment(own, config="", secret=""))
+
+
+def test_a_managed_redis_needs_only_the_settings_in_the_book() -> None:
+    changes = [sample.with_service(name, calls=[], egress=[6380]) for name in ("api", "worker")]
+    changes.append(sample.config("secrets.REDIS_URL", "rediss://:password@redis.vendor.net:6380"))
+    assert sorted(workloads(*changes)) == ["admin", "api", "worker"]
+    settings = sample.settings(*changes)
+    assert "REDIS_URL" in settings.secret_variables_of(settings.services["worker"])

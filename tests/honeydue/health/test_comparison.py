@@ -218,3 +218,8 @@ def test_a_missing_or_tainted_baseline_excuses_nothing() -> None:
 def test_traffic_that_came_in_bursts_is_missed_too() -> None:
     bursts = [one for second in range(-60, 0, 5) for one in requests(5, "ok", second=second)]
     assert Baseline(START, bursts).has_dried_up([], START + timedelta(seconds=60), 60)
+
+
+def test_a_canary_that_refuses_connections_is_rejected_although_retries_hide_it() -> None:
+    trial = Trial(baseline=Baseline(START), since=START, share=1 / 4, old=requests(36, "ok"))
+    assert replace(trial, seconds=12).verdict(60) == "missing"
