@@ -195,7 +195,7 @@ def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: 
     user.soon(lambda: user.statuses(6, ADMIN) == {401})
     file.write_text(settings)
     operator.up()
-    assert not objects(operator, "middlewares")
+    assert [[*one["spec"]] for one in objects(operator, "middlewares").values()] == [["retry"]]
 
 
 def test_a_new_token_overwrites_a_manually_edited_secret(operator: Operator) -> None:

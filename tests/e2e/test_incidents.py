@@ -164,7 +164,7 @@ def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password
     change(operator, {"admin": {"middlewares": PASSWORD}})
     assert statuses_during(*UP) == {404, 401}
 
-    (middleware,) = objects(operator, "middlewares")
+    (middleware,) = (name for name in objects(operator, "middlewares") if "basicauth" in name)
     operator.must(*KUBECTL, "delete", "ingress", route)
     operator.must(*KUBECTL, "delete", "deploy/worker")
     no_password = json.dumps({"spec": {"basicAuth": {"secret": "missing"}}})
