@@ -185,7 +185,7 @@ def ssh_key(stack: Stack) -> str:
     cluster = stack.settings.cluster_name
     own = f"{cluster}-operator"
     in_use = {filled(key.public_key).split()[1] for key in keys if key.name != own}
-    check = _content(validators.ssh_public_key)
+    check = _content(lambda text: validators.ssh_public_key(text.strip()))
     public_key = ""
     for name in ("id_ed25519", "id_ecdsa", "id_rsa", cluster):
         with suppress(ValueError):

@@ -86,7 +86,7 @@ def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     monkeypatch.delenv(passphrase.VALUE)
     images.prepare(Home(tmp_path / "rehearsal"))
     (tmp_path / ".ssh").mkdir()
-    (tmp_path / ".ssh/id_ed25519.pub").write_text(SSH_KEY)
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(f"{SSH_KEY}\n")
     (tmp_path / "AuthKey.p8").write_text(APPLE_KEY)
     (tmp_path / "__main__.py").write_text(PROGRAM)
     for name in ("Pulumi.yaml", "Pulumi.prod.yaml"):
