@@ -1,6 +1,7 @@
 """The heartbeat reports real faults and their recovery. test_rebuild.py loses its node."""
 
 import re
+import shlex
 import time
 
 import pytest
@@ -35,7 +36,8 @@ def test_outages_are_reported_with_fixes_that_work(operator: Operator) -> None:
     operator.must(*KUBECTL, "delete", "deployment/admin")
     assert "Redis: rejects writes" in operator.run(*OPS, "status").out
     text = wait_for_ping(operator, "rejects writes", "admin: unavailable", ".test/: fails")
-    operator.must("sh", "-c", re.findall("fix: (.*pulumi config .*)", text)[0] + " --yes")
+    fix = re.findall("fix: (.*pulumi config .*)", text)[0].replace(" ops ", f" {shlex.join(OPS)} ")
+    operator.must("sh", "-c", f"{fix} --yes --allow-danger")  # It also recreates admin.
     assert operator.must(*redis, "SET", "task", "kept") == "OK\n"
     operator.must(*redis, "DEL", "large")
     wait_for_ping(operator, "No problems")
