@@ -91,9 +91,10 @@ def drill(home: Home) -> int:
         phases = [(at, phase[1]) for at, line in output if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "restoring the latest database backup"))
         output = ops(clone, "database", "restore", "latest", "restored", "--yes")
-        switch, up = (shlex.split(line) for _, line in output if line.strip().startswith("pulumi "))
+        lines = [line.strip() for _, line in output]
+        switch, deploy = (shlex.split(one) for one in lines if one.startswith(("pulumi ", "ops ")))
         subprocess.run(switch, cwd=clone, check=True)
-        subprocess.run([*up, "--yes"], cwd=clone, check=True)
+        ops(clone, *deploy[1:], "--yes")
         phases.append((time.monotonic(), "the restored database is in use"))
     adopt_restored_database(server)
     if missing := before - objects():
