@@ -14,13 +14,12 @@ import pytest
 from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
-from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.application.workloads import service_ports
 from honeydue.config import order, service_parsing, services
 from honeydue.config.services import PRE_DEPLOY
 from tests.support import sample
 from tests.support.network_policies import APPLE, FLANNEL, POLICY, is_open
-from tests.support.program import nothing, rerun
+from tests.support.program import rerun
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, Recording
 from tests.support.steps import Steps
@@ -110,7 +109,6 @@ def deploy(declared_services: Services, state: Recording) -> tuple[Recording, li
         return vendor(resource)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Middlewares, "_validate", nothing)
         patch.setattr("honeydue.release.run.TRAEFIK_SECONDS", 0)
         change = sample.config("services", declared_services)
         return rerun(patch, change, state=state, outputs=on_create, steps=steps), steps.done
@@ -172,7 +170,7 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
                 if name not in reached(declared_services, n)
             ):
                 assert done.index(f"{callee} is ready") < min(starts)
-        for middleware in recording.all("Middleware"):
+        for middleware in (one for one in recording.all("Middleware") if "-errors-" in one.name):
             callee = middleware.inputs["spec"]["errors"]["service"]["name"]
             assert done.index(f"{callee} is ready") < done.index(middleware.name)
 
