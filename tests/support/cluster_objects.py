@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from rehearsal.cluster.clients import Api
+from rehearsal.traffic.definitions import definitions
 
 Object = dict[str, Any]
 VERSIONS: Final = {"Pod": "v1", "ReplicationController": "v1", "Job": "batch/v1"} | {
@@ -21,6 +22,15 @@ def until(condition: Callable[[], object], seconds: float = 600) -> None:
     while not condition():
         assert time.monotonic() < limit, f"not within {seconds} s"
         time.sleep(0.1)
+
+
+def define_middlewares(api: Api) -> None:
+    """Install the CRD that the program gets by waiting for Traefik's chart."""
+    crd = next(one for one in definitions() if one["spec"]["names"]["kind"] == "Middleware")
+    crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    api.apply(f"{crds}/{crd['metadata']['name']}", crd)
+    until(lambda: "Middleware'" in str(api.get("/apis/traefik.io/v1alpha1")))
+    until(lambda: api.get("/apis/traefik.io/v1alpha1/middlewares"))
 
 
 def manifest_of(kind: str, *images: str, namespace: str = "default", **more: Any) -> Object:

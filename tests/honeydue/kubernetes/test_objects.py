@@ -8,6 +8,7 @@ import pytest
 
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
+from tests.support.cluster_objects import define_middlewares
 from tests.support.declared import declared
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
@@ -16,6 +17,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 def test_the_api_server_stores_every_object_unchanged(kubeconfig: str) -> None:
     """Otherwise the official provider could show a diff in every preview."""
     api = Api.of(kubeconfig)
+    define_middlewares(api)
     for resource in declared():
         # test_admission_policy.py tests the image admission policy.
         if resource.type.startswith("kubernetes:") and "Admission" not in resource.type:

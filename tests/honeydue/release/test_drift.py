@@ -19,6 +19,7 @@ from honeydue.clients.objects import metadata
 from honeydue.release import drift, revert
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
+from tests.support.cluster_objects import define_middlewares
 from tests.support.declared import declared
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
@@ -36,6 +37,7 @@ class Production:
             for resource in declared()
             if resource.type.startswith("kubernetes:") and "Admission" not in resource.type
         ]
+        define_middlewares(self._api)
         for entry in self.entries:
             self.apply(entry)
         self.restore()  # Another test may have left its own objects.
