@@ -60,6 +60,7 @@ class Middlewares:
 
     def __init__(self, args: MiddlewaresArgs, parent: pulumi.Resource) -> None:
         self._args = args
+        self._validating = asyncio.Lock()  # A validation ends by deleting every test route.
         declared = args.settings.services
         self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
         self._secrets: dict[str, core.Secret] = {}
@@ -147,7 +148,8 @@ class Middlewares:
         ingresses = await asyncio.to_thread(cluster.all, Ingress)
         in_use = " ".join(annotation(ingress, ANNOTATION) for ingress in ingresses)
         if new := {name: path for name, path in settings.items() if name not in in_use}:
-            await asyncio.to_thread(middleware_validation.validate, cluster, new, _say)
+            async with self._validating:
+                await asyncio.to_thread(middleware_validation.validate, cluster, new, _say)
 
 
 def _say(line: str) -> None:
