@@ -16,10 +16,10 @@ from typing import Annotated, Any, TypeVar
 import typer
 
 from honeydue import commands
-from honeydue.clients.waiting import waiting_for
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.waiting import waiting_for
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.terminal import confirmed, report

@@ -23,12 +23,12 @@ from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
-from honeydue.clients.durations import duration
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.urls import UrlResult
-from honeydue.clients.waiting import Report, hiding_waits, showing_waits
 from honeydue.config.validators import Check, one_of
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
+from honeydue.local.durations import duration
+from honeydue.local.waiting import Report, hiding_waits, showing_waits
 
 QUIET_SECONDS: Final = 2
 """How long a wait must last before it is reported, when the output is not a terminal."""

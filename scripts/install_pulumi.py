@@ -10,7 +10,8 @@ from typing import Final
 
 from pulumi.automation import PulumiCommand
 
-from honeydue.clients import pulumi_cli, tools
+from honeydue.clients import pulumi_cli
+from honeydue.local import tools
 
 TIMEOUT_SECONDS: Final = 5
 

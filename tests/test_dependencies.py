@@ -66,7 +66,7 @@ def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> N
         if isinstance(node, ast.Call)
         and re.match(r"subprocess\.(?!CompletedProcess)", ast.unparse(node.func))
     ]
-    assert {*starts} == {("honeydue/clients/processes.py", True)}
+    assert {*starts} == {("honeydue/local/processes.py", True)}
 
 
 @pytest.mark.parametrize("name", ["ops", "rehearsal"])

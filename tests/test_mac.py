@@ -16,10 +16,10 @@ from unittest import mock
 
 import pytest
 
-from honeydue.clients import processes
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout
+from honeydue.local import processes
 from ops.pulumi.stack import Stack
 from rehearsal.container import SCRIPT
 from rehearsal.home import REPOSITORY

@@ -21,10 +21,10 @@ from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import container_statuses, filled, label, name_of, state_of
-from honeydue.clients.waiting import Report
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
+from honeydue.local.waiting import Report
 
 BOOK: Final = "docs/book/14-backups-and-restores.md"
 START_SECONDS: Final = 120

@@ -14,9 +14,9 @@ from honeydue import commands
 from honeydue.application.rollout import FAILURE_SECONDS, explain
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Objects, diagnose
 from honeydue.clients.objects import is_true, name_of, status_of, uid_of
 from honeydue.config.timeouts import ROLLOUT_SECONDS
+from honeydue.diagnostics.diagnosis import Objects, diagnose
 from honeydue.errors import OpsError
 
 RETRY_ADVICE: Final = "resolve the error, then rerun the command"

@@ -17,10 +17,10 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import annotation, filled, is_true, label, metadata, name_of
-from honeydue.clients.waiting import Report
 from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
 from honeydue.errors import OpsError, ReleaseError
+from honeydue.local.waiting import Report
 
 KEPT_SECONDS: Final = 7 * 24 * 3600
 """How long Kubernetes keeps a finished Job with its log."""

@@ -19,7 +19,6 @@ from lightkube.resources.core_v1 import Event, Node, Pod
 from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Finding, Kind, Objects, diagnose, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
@@ -35,10 +34,11 @@ from honeydue.clients.objects import (
     node_of,
     uid_of,
 )
-from honeydue.clients.waiting import Report
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
+from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose, short
 from honeydue.errors import OpsError, PlatformError, ReleaseError, UnreachableError
+from honeydue.local.waiting import Report
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation that holds the hash of a workload's declared spec."""

@@ -12,9 +12,9 @@ from json import JSONDecodeError
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from honeydue import commands
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+from honeydue.local.waiting import waiting_for
 
 if TYPE_CHECKING:
     from cloudflare import APIError

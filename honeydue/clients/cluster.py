@@ -43,9 +43,9 @@ from honeydue.clients.objects import (
     namespace_of,
     uid_of,
 )
-from honeydue.clients.waiting import Report, no_report, wait_until, waiting_for
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NodeError, UnreachableError
+from honeydue.local.waiting import Report, no_report, wait_until, waiting_for
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label that marks a node as a manager: a control plane node that runs etcd."""

@@ -28,9 +28,9 @@ from hcloud.ssh_keys import SSHKey
 
 from honeydue import commands
 from honeydue.clients.objects import filled
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+from honeydue.local.waiting import waiting_for
 
 URL: Final = "https://api.hetzner.cloud/v1"
 CONSOLE: Final = "https://console.hetzner.cloud"

@@ -10,8 +10,8 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes import NAMESPACE, Kubernetes
 from honeydue.clients.objects import is_true, label, main_state, name_of, status_of, uid_of
-from honeydue.clients.waiting import wait_until
 from honeydue.config.services import PRE_DEPLOY
+from honeydue.local.waiting import wait_until
 
 
 def has_ended(job: Job) -> bool:

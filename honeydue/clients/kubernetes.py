@@ -28,8 +28,8 @@ from lightkube.types import PatchType
 
 from honeydue import commands
 from honeydue.clients.managers import Failover, cause_of, message_in, tls_context
-from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+from honeydue.local.waiting import waiting_for
 
 NAMESPACE: Final = "honeydue"
 SYSTEM: Final = "kube-system"

@@ -12,9 +12,9 @@ from typing import Final
 from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.durations import ago
 from honeydue.clients.objects import created, uid_of
-from honeydue.clients.processes import run
+from honeydue.local.durations import ago
+from honeydue.local.processes import run
 
 NAME: Final = "operation"
 

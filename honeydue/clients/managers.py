@@ -15,8 +15,8 @@ from collections.abc import Mapping
 import httpx2
 
 from honeydue import commands
-from honeydue.clients.waiting import waiting_for
 from honeydue.errors import UnreachableError
+from honeydue.local.waiting import waiting_for
 
 
 class Failover(httpx2.BaseTransport):

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
-from honeydue.clients.waiting import waiting_for
+from honeydue.local.waiting import waiting_for
 
 if TYPE_CHECKING:  # A build does not need the settings, which are slow to import.
     from honeydue.config.settings import Settings

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue.clients import processes
 from honeydue.errors import OpsError
+from honeydue.local import processes
 
 SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 """The key and value with which Pulumi marks a secret in its state."""

@@ -17,7 +17,6 @@ from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
 from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import peek
-from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE
@@ -25,6 +24,7 @@ from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner import outage
 from honeydue.hetzner.check_plan import Project, new_servers
 from honeydue.k3s.releases import K3s, check_step
+from honeydue.local.waiting import Report, wait_until
 
 BOOT_SECONDS: Final = 1800
 """How long to wait for a new node to join. It usually takes two to four minutes."""

@@ -32,18 +32,18 @@ from textwrap import shorten
 from typing import Any, Final
 
 from honeydue import commands
-from honeydue.clients import processes
 from honeydue.clients.registry import (
     Credentials,
     CredentialsError,
     InsecureLoginError,
     RegistryError,
 )
-from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError
+from honeydue.local import processes
+from honeydue.local.tools import install
 
 BUILDER: Final = "honeydue-builder"
 PROGRESS: Final = "build: "  # the prefix of the lines that `ops` shows while the build runs

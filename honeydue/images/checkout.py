@@ -7,11 +7,11 @@ from pathlib import Path
 
 from honeydue import commands
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.processes import run
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
+from honeydue.local.processes import run
 
 
 class Checkout:

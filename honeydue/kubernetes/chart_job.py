@@ -13,9 +13,9 @@ from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import SYSTEM
 from honeydue.clients.objects import annotation, created, filled, metadata, name_of
-from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import OpsError
 from honeydue.kubernetes.traefik_values import VALUES
+from honeydue.local.waiting import Report, wait_until
 
 SECONDS: Final = 60
 """The timeout for the Helm job, which usually takes about 20 seconds."""

@@ -20,8 +20,8 @@ from honeydue import commands
 from honeydue.clients.kubernetes import NAME, NAMESPACE, SYSTEM, TRAEFIK_PODS, Kubernetes
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import filled, is_terminating, is_true, name_of
-from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import OpsError
+from honeydue.local.waiting import Report, wait_until
 
 VERSION: Final = "traefik.io/v1alpha1"
 BOOK: Final = "docs/book/05-traefik.md#middlewares"

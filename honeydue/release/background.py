@@ -13,8 +13,8 @@ import pulumi
 
 from honeydue.application.rollout import After, Done
 from honeydue.clients.pulumi_internals import value_of
-from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError
+from honeydue.local.waiting import Report
 from honeydue.release.history import Phase
 
 Result = TypeVar("Result")

@@ -32,11 +32,11 @@ from honeydue.clients.objects import (
     status_of,
     uid_of,
 )
-from honeydue.clients.waiting import Report, wait_until
 from honeydue.config import order
 from honeydue.config.service_parsing import RESERVED
 from honeydue.config.services import RUN, Service, Services
 from honeydue.errors import OpsError
+from honeydue.local.waiting import Report, wait_until
 
 JOB_SECONDS: Final = 600
 """How long a deploy waits for an old pod to exit, in addition to the pod's grace period."""

@@ -29,10 +29,10 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import value_of
-from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError
+from honeydue.local.waiting import Report
 from honeydue.release import begin, drift, old_workloads, pruning, revert
 from honeydue.release.background import Background
 from honeydue.release.history import Phase

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from honeydue.clients.diagnosis import Finding
 from honeydue.config.operation import OPERATION, Operation, Restore
+from honeydue.diagnostics.diagnosis import Finding
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release import begin, drift
 from honeydue.release.begin import Inspection

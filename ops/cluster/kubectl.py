@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.processes import started
+from honeydue.local.processes import started
 
 
 def kubectl(

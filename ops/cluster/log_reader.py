@@ -20,9 +20,9 @@ from lightkube.resources.core_v1 import Pod
 from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, Kubernetes
 from honeydue.clients.log_lines import masking
 from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
-from honeydue.clients.waiting import hiding_waits, waiting_for
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.waiting import hiding_waits, waiting_for
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.terminal import note, paint
 

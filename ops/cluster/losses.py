@@ -10,9 +10,9 @@ from hcloud.servers import Server
 
 from honeydue import commands
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Finding, Kind
 from honeydue.clients.objects import filled
 from honeydue.clients.state import Entry
+from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage
 from ops.pulumi.stack import Stack

@@ -14,11 +14,11 @@ from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue import commands
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import SYSTEM
 from honeydue.clients.objects import created
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError
+from honeydue.local.durations import ago
 from ops.pulumi.stack import Stack
 
 PLAN: Final = "node-maintenance"

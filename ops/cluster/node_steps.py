@@ -16,11 +16,11 @@ from honeydue import commands
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.objects import annotation, filled, label, node_of
-from honeydue.clients.waiting import wait_until, waiting_for
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import numbers
+from honeydue.local.waiting import wait_until, waiting_for
 from ops.cluster.maintenance import delete_plan
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack

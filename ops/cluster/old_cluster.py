@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.config.services import Services
+from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.errors import OpsError
 from honeydue.release.drift import Expected, unmodified
 from ops.pulumi.stack import Stack

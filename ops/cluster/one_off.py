@@ -24,14 +24,14 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Event, Pod, Secret
 
 from honeydue import commands
-from honeydue.clients.diagnosis import diagnose_pod, is_one_off, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, path
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import filled, is_terminating, main_state, name_of, status_of, uid_of
-from honeydue.clients.processes import require
-from honeydue.clients.waiting import hiding_waits
 from honeydue.config.services import RUN
+from honeydue.diagnostics.diagnosis import diagnose_pod, is_one_off, short
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.processes import require
+from honeydue.local.waiting import hiding_waits
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.kubectl import started_kubectl
 from ops.terminal import QUIET_SECONDS, note

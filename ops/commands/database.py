@@ -18,7 +18,6 @@ from pydantic.alias_generators import to_camel
 from honeydue import commands
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
-from honeydue.clients.durations import ago
 from honeydue.config.changes import DIRECT_HOST
 from honeydue.config.database import PARTS
 from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
@@ -26,6 +25,7 @@ from honeydue.config.services import has_redis
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
+from honeydue.local.durations import ago
 from honeydue.release.planning.next_steps import ways_to_switch
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption, Yes

@@ -20,10 +20,10 @@ import typer
 
 from honeydue import commands
 from honeydue.clients.cluster import Node
-from honeydue.clients.durations import ago
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
+from honeydue.local.durations import ago
 from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import (

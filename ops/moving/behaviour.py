@@ -17,14 +17,14 @@ from typing import Final, NamedTuple
 import httpx
 
 from honeydue import commands
-from honeydue.clients import urls
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes import APPLY, NAMESPACE
-from honeydue.clients.waiting import wait_until
 from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.local.waiting import wait_until
 from honeydue.moving.records import parked
 from ops.moving import routes
 from ops.moving.json_cluster import Cluster, Object

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.config.services import Services
+from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import progress

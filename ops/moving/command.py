@@ -17,11 +17,11 @@ from typing import Annotated, Final
 import typer
 
 from honeydue import commands
-from honeydue.clients import urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.log_lines import sanitize
 from honeydue.config.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, serving_cluster, side_of

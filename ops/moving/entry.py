@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.config.services import Services
+from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.release.drift import Expected
 from ops.cluster import old_cluster
 from ops.moving import checks, progress, set_up

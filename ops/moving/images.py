@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from honeydue.clients.processes import run
 from honeydue.config.base import INHERITED
+from honeydue.local.processes import run
 from ops.moving.application import OldApplication
 from ops.moving.json_cluster import dig
 from ops.moving.workloads import Workload, repository_of

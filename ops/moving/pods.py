@@ -8,8 +8,8 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.processes import run
 from honeydue.errors import OpsError
+from honeydue.local.processes import run
 from ops.cluster.kubectl import kubectl
 from ops.moving.json_cluster import Cluster, Object, dig, is_true, name_of
 

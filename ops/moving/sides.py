@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.waiting import wait_until
 from honeydue.config import services
 from honeydue.config.services import REDIS, Service, Services
 from honeydue.config.settings import Move
 from honeydue.errors import OpsError
+from honeydue.local.waiting import wait_until
 from honeydue.moving import records, standby
 from ops.moving.application import OldApplication
 from ops.moving.json_cluster import Cluster, dig, is_true, name_of, path

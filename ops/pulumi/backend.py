@@ -12,8 +12,8 @@ from typing import Any
 from pulumi import automation
 
 from honeydue.clients.state import parse
-from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import LockedError, explained
 

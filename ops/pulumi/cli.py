@@ -10,8 +10,8 @@ from typing import Any
 
 from pulumi import automation
 
-from honeydue.clients import processes
 from honeydue.config.stacks import DIY_ORGANIZATION, PRODUCTION, short_name
+from honeydue.local import processes
 from ops.pulumi.failures import OLDEST_CLI, explain, explained
 
 

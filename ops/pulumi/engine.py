@@ -18,8 +18,8 @@ from typing import Any
 from pulumi import RunError, log
 from pulumi.automation import errors, events
 
-from honeydue.clients.local_files import save_file
-from honeydue.clients.waiting import waiting_for
+from honeydue.local.local_files import save_file
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError, explained, without_marks

@@ -11,9 +11,9 @@ from pulumi.automation import errors
 from semver import VersionInfo
 
 from honeydue import commands
-from honeydue.clients.tools import install
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.tools import install
 from ops.pulumi import passphrase
 
 # Older versions lack resource hooks and options that the program uses, or could replace a server.

@@ -10,9 +10,7 @@ from contextlib import chdir
 from dataclasses import replace
 
 from honeydue import commands
-from honeydue.clients import processes, registry
-from honeydue.clients.tools import install
-from honeydue.clients.waiting import waiting_for
+from honeydue.clients import registry
 from honeydue.config import versions
 from honeydue.config.images import Digests
 from honeydue.config.services import prebuilt_images
@@ -20,6 +18,9 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
 from honeydue.images.images import build_groups, credentials, request
+from honeydue.local import processes
+from honeydue.local.tools import install
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.rebuild.plan import Rebuild

@@ -20,13 +20,13 @@ from pulumi.automation.events import EngineEvent
 from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.state import ROOT
-from honeydue.clients.waiting import wait_until
 from honeydue.config.changes import IMAGES
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
+from honeydue.local.waiting import wait_until
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import render

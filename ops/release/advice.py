@@ -8,9 +8,9 @@ from contextlib import contextmanager, suppress
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import commands
-from honeydue.clients.diagnosis import Finding, Kind, Objects, diagnose
-from honeydue.clients.waiting import waiting_for
+from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose
 from honeydue.errors import OpsError
+from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger
 from honeydue.release.planning.next_steps import next_steps, safer_steps

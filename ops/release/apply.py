@@ -10,9 +10,9 @@ from enum import IntEnum
 from pulumi.automation.events import EngineEvent
 
 from honeydue import commands
-from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import operation
+from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.images import build

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from honeydue import commands
-from honeydue.clients.local_files import save_file
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
+from honeydue.local.local_files import save_file
 from honeydue.release.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import with_admin_emails

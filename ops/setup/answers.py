@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue.clients import processes, registry
+from honeydue.clients import registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.objects import filled
@@ -22,6 +22,7 @@ from honeydue.config.dns import CloudflareToken
 from honeydue.config.preset import Variable
 from honeydue.config.validators import Check
 from honeydue.errors import RefusedError, UnreachableError
+from honeydue.local import processes
 from ops.pulumi.stack import Stack
 from ops.terminal import ask, choose, say
 from ops.vendors import firewall, tokens

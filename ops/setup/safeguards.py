@@ -8,10 +8,10 @@ from functools import partial
 from typing import Final
 
 from honeydue.alerts.monitor import ping
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.alerts import PingUrl, is_configured
 from honeydue.config.changes import ALERTS, BACKUPS, value
 from honeydue.config.validators import one_of
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
 from ops.setup import answers
 from ops.setup.questions import Question

@@ -14,12 +14,12 @@ from typing import Final
 
 from honeydue import commands
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding
-from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import HEARTBEAT
 from honeydue.clients.objects import created, is_terminating, name_of, namespace_of
 from honeydue.config.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.config.changes import ALERTS, value
+from honeydue.diagnostics.diagnosis import Fact, Finding
+from honeydue.local.durations import ago
 from ops.status.snapshot import Snapshot
 
 _STALE: Final = timedelta(minutes=3)

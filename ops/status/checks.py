@@ -14,11 +14,8 @@ from typing import Final, NamedTuple
 
 from honeydue import commands, health
 from honeydue.alerts.expiries import expiries
-from honeydue.clients import traffic
 from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
-from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
@@ -31,9 +28,12 @@ from honeydue.clients.objects import (
 )
 from honeydue.config import changes, messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
+from honeydue.diagnostics import traffic
+from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
 from honeydue.health.comparison import most_are
+from honeydue.local.durations import ago
 from honeydue.release.drift import Drift
 from honeydue.release.history import Origin
 from honeydue.release.planning.dangers import missed_changes

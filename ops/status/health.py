@@ -13,16 +13,16 @@ from typing import Final, Literal
 
 from lightkube.resources.apps_v1 import DaemonSet, Deployment
 
-from honeydue.clients import urls
-from honeydue.clients.diagnosis import Fact, Finding, Kind
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import annotation, filled, in_app_namespace, name_of
-from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
 from honeydue.config.services import REDIS, REDIS_STANDBY
+from honeydue.diagnostics import urls
+from honeydue.diagnostics.diagnosis import Fact, Finding, Kind
 from honeydue.errors import OpsError
+from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revision
 from ops.cluster.consent import Live

@@ -12,11 +12,11 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from honeydue import health
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import Finding, Objects
-from honeydue.clients.durations import ago
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import filled, name_of
 from honeydue.config.services import Services
+from honeydue.diagnostics.diagnosis import Finding, Objects
+from honeydue.local.durations import ago
 
 
 def overview(services: Services, objects: Objects) -> Iterator[tuple[str, str]]:

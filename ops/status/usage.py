@@ -18,8 +18,6 @@ from lightkube.resources.core_v1 import Pod, Service
 from honeydue import commands, health
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.diagnosis import Finding, Kind, Objects
-from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import (
@@ -32,6 +30,8 @@ from honeydue.clients.objects import (
     name_of,
     status_of,
 )
+from honeydue.diagnostics.diagnosis import Finding, Kind, Objects
+from honeydue.local.durations import ago
 from ops.cluster.kubectl import kubectl
 
 # The eviction thresholds: `eviction-hard` in honeydue/k3s/cloud_init.py.

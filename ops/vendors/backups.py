@@ -17,14 +17,14 @@ from lightkube.resources.batch_v1 import CronJob
 from honeydue import commands
 from honeydue.application.database_jobs import restic_variables
 from honeydue.application.database_runs import BOOK
-from honeydue.clients.diagnosis import Finding
-from honeydue.clients.durations import ago
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import created, filled
-from honeydue.clients.processes import run
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.diagnostics.diagnosis import Finding
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.durations import ago
+from honeydue.local.processes import run
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
 
 TIMEOUT_SECONDS: Final = 20  # for restic to list the snapshots

@@ -15,10 +15,10 @@ from hcloud.firewalls import Firewall, FirewallRule
 from honeydue import commands
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.objects import filled
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.changes import value
 from honeydue.config.cluster import API_PORT
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 

@@ -11,10 +11,10 @@ import httpx
 
 from honeydue import commands
 from honeydue.clients.https import HEADERS
-from honeydue.clients.waiting import waiting_for
 from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import CARRIED, K3s, minor, numbers
+from honeydue.local.waiting import waiting_for
 from ops.terminal import say
 
 

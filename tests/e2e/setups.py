@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from honeydue.clients import urls
+from honeydue.diagnostics import urls
 from tests.support.actions import change
 from tests.support.operator import Operator
 
@@ -17,7 +17,7 @@ SHORT_WAITS: Final = {
     "honeydue.application.rollout.FAILURE_SECONDS": 6,
     "honeydue.application.rollout.DIAGNOSIS_SECONDS": 1,
     "honeydue.application.workloads.WORKER_READY_SECONDS": 3,
-    "honeydue.clients.waiting.POLL_SECONDS": 1,
+    "honeydue.local.waiting.POLL_SECONDS": 1,
 }
 """Waits that simulated pods do not need. Those that prevent failed requests keep their length."""
 
@@ -40,7 +40,7 @@ def shorten_waits(operator: Operator) -> None:
 @contextmanager
 def expecting_a_failing_url(operator: Operator) -> Iterator[None]:
     """Do not retry a URL for half a minute while the block runs."""
-    path = "honeydue.clients.urls.TIMEOUT_SECONDS"
+    path = "honeydue.diagnostics.urls.TIMEOUT_SECONDS"
     set_constant(operator, path, 6)
     yield
     set_constant(operator, path, urls.TIMEOUT_SECONDS)

@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from honeydue.clients.waiting import wait_until
+from honeydue.local.waiting import wait_until
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
 from tests.e2e.setups import (

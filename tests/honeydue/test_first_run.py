@@ -13,10 +13,11 @@ import pytest
 from dns import message, rcode, resolver, rrset
 from werkzeug.wrappers import Response
 
-from honeydue.clients import name_servers, registry, urls
+from honeydue.clients import name_servers, registry
 from honeydue.config import overrides, services
 from honeydue.config.database import CA_PATH
 from honeydue.config.overrides import OVERRIDES
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.kubernetes.traefik_values import dynamic_configuration
 from rehearsal.clouds.http import Listener

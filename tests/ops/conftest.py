@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from honeydue.clients import urls
+from honeydue.diagnostics import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
 from tests.support.minimal_stack import Production, environment

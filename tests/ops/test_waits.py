@@ -8,12 +8,13 @@ from typing import Final
 
 import pytest
 
-from honeydue.clients import processes, urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials, RegistryError
-from honeydue.clients.waiting import showing_waits, waiting_for
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.local import processes
+from honeydue.local.waiting import showing_waits, waiting_for
 from ops import cli, terminal
 from ops.vendors import k3s
 from tests.support.fake_cluster import FakeCluster

@@ -15,10 +15,10 @@ import msgspec
 import pytest
 from lightkube.resources import apps_v1, batch_v1, core_v1
 
-from honeydue.clients import waiting
 from honeydue.clients.cluster import ETCD, Cluster
 from honeydue.clients.kubernetes import Response, path
 from honeydue.k3s.releases import CARRIED
+from honeydue.local import waiting
 
 HEALTHY = Response(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
 NO_RESPONSE = Response(0, "no response")

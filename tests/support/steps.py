@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue.clients.traffic import AccessLog
+from honeydue.diagnostics.traffic import AccessLog
 from honeydue.errors import OpsError
 from tests.support.fake_cluster import typed
 
@@ -42,7 +42,7 @@ class Steps:
             "release.verification.canary.Canary.run": lambda one: self.note(
                 f"canary of {one.service.name}"
             ),
-            "clients.traffic.read": lambda *_: AccessLog(self.note("baseline"), True),
+            "diagnostics.traffic.read": lambda *_: AccessLog(self.note("baseline"), True),
             "release.verification.observation.Verification.finish": lambda *_: (
                 self.note("observation") or ""
             ),

@@ -22,11 +22,11 @@ from unittest import mock
 import pytest
 
 from honeydue import health
-from honeydue.clients.diagnosis import Finding, Kind
 from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
+from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release.begin import Inspection

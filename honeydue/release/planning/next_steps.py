@@ -20,12 +20,12 @@ from itertools import takewhile
 from typing import Final
 
 from honeydue import commands
-from honeydue.clients.diagnosis import Finding, Kind
 from honeydue.config import changes
 from honeydue.config.changes import SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.config.parsing import parse, read_services
+from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.release.drift import WORKLOADS, Drift
 from honeydue.release.history import History, Origin, Revision

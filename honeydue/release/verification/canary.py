@@ -14,16 +14,16 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.application import rollout
-from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import CLIENT_NAME, JSON_PATCH, NAME, path
 from honeydue.clients.objects import filled, is_true, metadata, name_of, status_of
-from honeydue.clients.urls import UrlCheck
-from honeydue.clients.waiting import Report, no_report, wait_until
 from honeydue.config.services import Service
+from honeydue.diagnostics import traffic
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import PlatformError, UnreachableError
 from honeydue.health.comparison import ENOUGH_REQUESTS, Baseline, Trial
 from honeydue.health.requests import Request, describe, long_polls, with_long_polls
+from honeydue.local.waiting import Report, no_report, wait_until
 from honeydue.release.verification import evidence
 from honeydue.release.verification.canary_probe import CanaryProbe
 

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from honeydue.clients import urls
-from honeydue.clients.urls import UrlCheck
+from honeydue.diagnostics import urls
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.health.comparison import Trial
 
 REQUESTS_PER_STEP: Final = 4

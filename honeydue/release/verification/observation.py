@@ -22,17 +22,17 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue import commands, health
 from honeydue.application import rollout
-from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import is_in_canary
 from honeydue.clients.objects import filled, has_ended, is_terminating, is_true, label, uid_of
-from honeydue.clients.waiting import Report
 from honeydue.config import operation
 from honeydue.config.operation import Deploy
 from honeydue.config.services import REDIS
+from honeydue.diagnostics import traffic
+from honeydue.diagnostics.diagnosis import is_in_canary
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.health.comparison import ENOUGH_REQUESTS, HANG_SECONDS, Baseline, most_are
 from honeydue.health.requests import Counts, Request, describe, users_get_errors, with_long_polls
+from honeydue.local.waiting import Report
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification import canary, evidence, smoke_test
 

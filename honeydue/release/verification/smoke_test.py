@@ -8,13 +8,13 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from honeydue import health
-from honeydue.clients import urls
-from honeydue.clients.urls import UrlCheck, UrlResult
-from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, services
 from honeydue.config.middlewares import PASSWORDS
 from honeydue.config.services import Middleware, Route, Service, Services
+from honeydue.diagnostics import urls
+from honeydue.diagnostics.urls import UrlCheck, UrlResult
 from honeydue.errors import PlatformError, ReleaseError
+from honeydue.local.waiting import Report
 
 NEW_HOST_SECONDS: Final = 300
 """How long a new host may take to appear in DNS and to get its certificate."""

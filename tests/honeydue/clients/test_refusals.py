@@ -23,13 +23,15 @@ from hcloud.firewalls import FirewallRule
 from hcloud.servers import Server
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients import registry, tools, urls
+from honeydue.clients import registry
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner, is_protected
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.objects import filled
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local import tools
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
 from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from honeydue.clients.traffic import percentile
+from honeydue.diagnostics.traffic import percentile
 from honeydue.health import requests
 from honeydue.health.requests import Request
 

@@ -18,11 +18,11 @@ from honeydue.application import rollout
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME, NAMESPACE, path
 from honeydue.clients.objects import filled, label
-from honeydue.clients.waiting import no_report
 from honeydue.config import service_parsing
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
+from honeydue.local.waiting import no_report
 from honeydue.release import old_workloads
 from tests.support.cluster_objects import until
 

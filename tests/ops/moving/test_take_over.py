@@ -13,10 +13,10 @@ import pytest
 import yaml
 
 from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.waiting import wait_until
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.config.variables import fingerprint
+from honeydue.local.waiting import wait_until
 from ops.moving import images
 from ops.moving.application import OldApplication
 from ops.moving.coverage import CoverageReport

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from honeydue.clients.local_files import save_file
 from honeydue.config import changes
 from honeydue.config.preset import Variable
 from honeydue.config.validators import filled_in
 from honeydue.errors import OpsError
+from honeydue.local.local_files import save_file
 from ops.pulumi.stack import Stack
 from ops.setup import answers, staging
 from tests.support.minimal_stack import Production

@@ -9,7 +9,7 @@ import pytest
 import yaml
 from lightkube.resources.batch_v1 import CronJob, Job
 
-from honeydue.clients.diagnosis import Objects
+from honeydue.diagnostics.diagnosis import Objects
 from ops.setup import staging
 from ops.status import schedules
 from tests.support import sample

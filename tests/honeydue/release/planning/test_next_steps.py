@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.clients.diagnosis import Finding, Kind
+from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.release.planning.next_steps import Situation, next_steps, ways_to_switch
 from honeydue.release.planning.summary import summarize
 from tests.support.releases import FIRST, TIME, End, Production, after, edited, scaled

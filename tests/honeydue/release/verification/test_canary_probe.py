@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from honeydue.clients.urls import UrlCheck
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request
 from honeydue.release.verification.canary_probe import CanaryProbe

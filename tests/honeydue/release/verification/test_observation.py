@@ -17,11 +17,11 @@ from hypothesis import strategies as st
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod, Secret
 
-from honeydue.clients.traffic import AccessLog
-from honeydue.clients.waiting import no_report
+from honeydue.diagnostics.traffic import AccessLog
 from honeydue.errors import OpsError
 from honeydue.health.requests import Counts, Outcome, Request
 from honeydue.kubernetes.manifests import encoded, labels
+from honeydue.local.waiting import no_report
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification.observation import Verification
 from tests.support.fake_cluster import typed
@@ -105,7 +105,7 @@ def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Start:
     def started(world: Any, plan: Plan | None = None) -> Verification:
         monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
         monkeypatch.setattr("honeydue.release.verification.observation.time", world)
-        monkeypatch.setattr("honeydue.clients.traffic.read", world.access_log)
+        monkeypatch.setattr("honeydue.diagnostics.traffic.read", world.access_log)
         monkeypatch.setattr("honeydue.application.rollout.wait", mock.Mock())
         clock = mock.Mock(now=world.clock)
         monkeypatch.setattr("honeydue.release.verification.observation.datetime", clock)

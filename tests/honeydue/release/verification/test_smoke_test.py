@@ -11,8 +11,8 @@ from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
 from honeydue import health
-from honeydue.clients import urls
-from honeydue.clients.urls import UrlCheck
+from honeydue.diagnostics import urls
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError
 from honeydue.release.verification import smoke_test
 from rehearsal.clouds.http import Listener

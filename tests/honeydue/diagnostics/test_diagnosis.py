@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from honeydue.clients.diagnosis import Objects, diagnose
+from honeydue.diagnostics.diagnosis import Objects, diagnose
 from ops.status.health import explain
 from tests.support.fake_cluster import KINDS, typed
 from tests.support.golden import agrees

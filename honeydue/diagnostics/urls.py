@@ -20,7 +20,7 @@ import httpx
 
 from honeydue import health
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
-from honeydue.clients.waiting import waiting_for
+from honeydue.local.waiting import waiting_for
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long DNS, Cloudflare and Traefik may lag behind a rollout."""

@@ -15,9 +15,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from honeydue.clients.tools import environment, install
-from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
+from honeydue.local.tools import environment, install
+from honeydue.local.waiting import waiting_for
 
 
 def run(

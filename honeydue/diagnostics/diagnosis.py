@@ -19,7 +19,6 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import commands, health
-from honeydue.clients.durations import duration
 from honeydue.clients.kubernetes import CLIENT_NAME, NAMESPACE
 from honeydue.clients.objects import (
     condition,
@@ -39,6 +38,7 @@ from honeydue.clients.objects import (
 )
 from honeydue.config.changes import Change
 from honeydue.config.services import REDIS_STANDBY, RUN
+from honeydue.local.durations import duration
 
 _USUAL_START: Final = 60  # seconds
 _SETTLING: Final = 30  # seconds that a pod may take to become ready

@@ -1,0 +1,1 @@
+"""What runs on this machine: processes, installed tools, files, waits and durations."""
