@@ -1,7 +1,7 @@
 """Declares the production stack, in the order in which its parts are created."""
 
 from honeydue import fast_imports
-from honeydue.clients import state
+from honeydue.clients.pulumi import state
 
 state.start_reading()  # Runs in the background during the imports, which take seconds.
 
@@ -13,8 +13,8 @@ with fast_imports():
 
     from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
     from honeydue.application.application import Application, ApplicationArgs
-    from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
-    from honeydue.clients.pulumi_internals import hide_abandoned_program
+    from honeydue.clients.pulumi.cli import warn_of_a_newer_cli
+    from honeydue.clients.pulumi.internals import hide_abandoned_program
     from honeydue.clients.registry import read_only_credentials
     from honeydue.cloudflare.edge import Edge, EdgeArgs
     from honeydue.cloudflare.fetch_ranges import ranges

@@ -23,7 +23,7 @@ from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.validators import Check, one_of
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError

@@ -10,7 +10,7 @@ from typing import Final
 
 from pulumi.automation import PulumiCommand
 
-from honeydue.clients import pulumi_cli
+from honeydue.clients.pulumi import cli
 from honeydue.local import tools
 
 TIMEOUT_SECONDS: Final = 5
@@ -18,7 +18,7 @@ TIMEOUT_SECONDS: Final = 5
 
 def install(virtualenv: Path) -> None:
     """Install the CLI if it is missing. A failed download is only a warning."""
-    version = pulumi_cli.supported_version()
+    version = cli.supported_version()
     # Pulumi's installer may clear the `bin` directory of its root, so it gets its own.
     root = virtualenv / "pulumi" / str(version)
     if not root.exists():

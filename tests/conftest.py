@@ -14,7 +14,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import commands
-from honeydue.clients.pulumi_internals import hide_abandoned_program
+from honeydue.clients.pulumi.internals import hide_abandoned_program
 from rehearsal.tools import binaries
 
 pytest.register_assert_rewrite("tests.support")

@@ -24,7 +24,7 @@ from honeydue.alerts.expiries import expiries
 from honeydue.application.network_rules import heartbeat_policy
 from honeydue.application.redis_manifests import REDIS
 from honeydue.application.rollout import SKIP_AWAIT
-from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE, SYSTEM
+from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE, SYSTEM
 from honeydue.config import services, versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings

@@ -15,7 +15,7 @@ from honeydue.application.redis import Redis, RedisArgs
 from honeydue.application.rollout import Steps
 from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
-from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.config import services
 from honeydue.config.settings import Settings
 from honeydue.config.versions import PYTHON_IMAGE

@@ -10,7 +10,7 @@ import pulumi_random as random
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
-from honeydue.clients.kubernetes import PULL_SECRET
+from honeydue.clients.kubernetes.client import PULL_SECRET
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import services
 from honeydue.config.hashing import content_hash, keyed_hash

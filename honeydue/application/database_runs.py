@@ -17,10 +17,10 @@ from lightkube.resources.core_v1 import Pod, Secret
 from honeydue import commands
 from honeydue.application import job_runs
 from honeydue.application.database_jobs import job_credentials
-from honeydue.clients import jobs
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import container_statuses, filled, label, name_of, state_of
+from honeydue.clients.kubernetes import jobs
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import container_statuses, filled, label, name_of, state_of
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE

@@ -13,7 +13,7 @@ from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.rollout import Done, Steps
 from honeydue.application.traefik_middlewares import ANNOTATION
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Route
 from honeydue.config.timeouts import EDGE_SECONDS

@@ -12,9 +12,9 @@ from lightkube.resources.core_v1 import Event, Pod
 
 from honeydue import commands
 from honeydue.application.rollout import FAILURE_SECONDS, explain
-from honeydue.clients import jobs
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.objects import is_true, name_of, status_of, uid_of
+from honeydue.clients.kubernetes import jobs
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import is_true, name_of, status_of, uid_of
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.diagnostics.diagnosis import Objects, diagnose
 from honeydue.errors import OpsError

@@ -20,7 +20,7 @@ from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
 from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.redis_manifests import REDIS
-from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE
+from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE
 from honeydue.config import networks, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import REDIS_STANDBY, RUN, Services

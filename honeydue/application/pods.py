@@ -16,7 +16,7 @@ from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pydantic.alias_generators import to_snake
 
 from honeydue.application.redis_manifests import REDIS
-from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, PULL_SECRET
+from honeydue.clients.kubernetes.client import DEFAULT_CONTAINER, NAME, PULL_SECRET
 from honeydue.config.database import CA_PATH
 from honeydue.config.service_parsing import in_order
 from honeydue.config.services import Service

@@ -7,7 +7,7 @@ from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.policy import v1 as policy
 
 from honeydue.application.network_rules import network_policies
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes.client import NAME
 from honeydue.config import services
 from honeydue.config.services import Services
 from honeydue.config.settings import Settings

@@ -12,11 +12,18 @@ from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue.application import job_runs
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients import jobs
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import annotation, filled, is_true, label, metadata, name_of
+from honeydue.clients.kubernetes import jobs
+from honeydue.clients.kubernetes.client import NAMESPACE
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import (
+    annotation,
+    filled,
+    is_true,
+    label,
+    metadata,
+    name_of,
+)
 from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
 from honeydue.errors import OpsError, ReleaseError

@@ -11,7 +11,7 @@ import pulumi
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.clients.kubernetes import DEFAULT_CONTAINER, HANDS_OVER, NAME, NAMESPACE
+from honeydue.clients.kubernetes.client import DEFAULT_CONTAINER, HANDS_OVER, NAME, NAMESPACE
 from honeydue.config import services
 from honeydue.config.redis import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS

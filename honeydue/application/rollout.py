@@ -17,11 +17,10 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import commands
-from honeydue.clients import state
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, name_in
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import (
     Object,
     annotation,
     created,
@@ -34,6 +33,7 @@ from honeydue.clients.objects import (
     node_of,
     uid_of,
 )
+from honeydue.clients.pulumi import state
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose, short

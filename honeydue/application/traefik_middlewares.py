@@ -15,9 +15,9 @@ from pulumi_kubernetes import apiextensions
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.rollout import After
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.objects import annotation
+from honeydue.clients.kubernetes.client import NAMESPACE
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import annotation
 from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import SERVICE_URL, Middleware, Route

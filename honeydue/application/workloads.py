@@ -16,8 +16,8 @@ from pulumi_kubernetes.rbac import v1 as rbac
 from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_template
 from honeydue.application.rollout import SKIP_AWAIT, SPEC_HASH, After, Steps, workload_annotations
-from honeydue.clients import state
-from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION, name_in
+from honeydue.clients.kubernetes.client import NAME, TAG_ANNOTATION, name_in
+from honeydue.clients.pulumi import state
 from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings

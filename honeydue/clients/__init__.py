@@ -1,1 +1,1 @@
-"""Clients for vendor APIs, the cluster, the registry and local tools. They declare no resources."""
+"""Clients for the vendors, the registry, Kubernetes and Pulumi. They declare no resources."""

@@ -27,7 +27,7 @@ from hcloud.servers import Server
 from hcloud.ssh_keys import SSHKey
 
 from honeydue import commands
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.local.waiting import waiting_for

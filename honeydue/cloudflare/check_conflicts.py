@@ -15,9 +15,9 @@ from dataclasses import dataclass
 import pulumi
 
 from honeydue import commands
-from honeydue.clients import state
 from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
-from honeydue.clients.pulumi_internals import when_unknown
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import when_unknown
 from honeydue.config import stacks
 from honeydue.config.dns import DnsSettings
 from honeydue.errors import OpsError

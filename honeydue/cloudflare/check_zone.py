@@ -11,9 +11,9 @@ from typing import Any, Final, TypeVar
 import pulumi
 
 from honeydue import commands
-from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, is_ours
-from honeydue.clients.pulumi_internals import when_unknown
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import when_unknown
 from honeydue.config.operation import is_rollback
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 

@@ -19,8 +19,8 @@ from typing import Final
 import httpx
 import pulumi
 
-from honeydue.clients import state
 from honeydue.clients.https import HEADERS, trusted_cas
+from honeydue.clients.pulumi import state
 from honeydue.config.operation import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 

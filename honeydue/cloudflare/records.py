@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_cloudflare as cloudflare
 
-from honeydue.clients import state
 from honeydue.clients.cloudflare import CREATED_BY
+from honeydue.clients.pulumi import state
 from honeydue.config.operation import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 

@@ -19,8 +19,8 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import commands, health
-from honeydue.clients.kubernetes import CLIENT_NAME, NAMESPACE
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE
+from honeydue.clients.kubernetes.objects import (
     condition,
     container_statuses,
     filled,

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, TRAEFIK_PODS, path
-from honeydue.clients.objects import is_true, name_of
+from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, TRAEFIK_PODS, path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import is_true, name_of
 from honeydue.config.services import Services, service_for
 from honeydue.health import requests
 from honeydue.health.requests import Request

@@ -15,10 +15,10 @@ from hcloud.servers import Server
 from pydantic import SecretStr
 
 from honeydue import commands
-from honeydue.clients import state
 from honeydue.clients.hetzner import CONSOLE, Hetzner
-from honeydue.clients.objects import filled
-from honeydue.clients.pulumi_internals import is_known
+from honeydue.clients.kubernetes.objects import filled
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import is_known
 from honeydue.config.cluster import ClusterSettings, NodeSettings
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.errors import FIX, NodeError, OpsError

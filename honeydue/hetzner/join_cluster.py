@@ -12,11 +12,11 @@ import pulumi
 from hcloud.servers import Server
 
 from honeydue import commands
-from honeydue.clients import state
-from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
-from honeydue.clients.objects import filled
-from honeydue.clients.pulumi_internals import peek
+from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Cluster, Node
+from honeydue.clients.kubernetes.objects import filled
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import peek
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE

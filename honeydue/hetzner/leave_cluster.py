@@ -17,9 +17,9 @@ from collections.abc import Mapping
 import pulumi
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.pulumi_internals import peek
+from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
+from honeydue.clients.pulumi.internals import peek
 from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import NodeError
 

@@ -10,9 +10,9 @@ import pulumi
 import pulumi_hcloud as hcloud
 from pydantic import SecretStr
 
-from honeydue.clients import state
-from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.pulumi import state
 from honeydue.clients.registry import Credentials
 from honeydue.config.cluster import ClusterSettings, Operator
 from honeydue.config.operation import is_rollback

@@ -13,9 +13,9 @@ from typing import Any, Final
 import pulumi
 
 from honeydue import commands
-from honeydue.clients import state
 from honeydue.clients.cloudflare import is_parked, node_of_record
-from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.pulumi import state
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.operation import is_rebuild
 from honeydue.errors import NodeError, UnreachableError

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from hcloud.server_types import ServerType
 
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.cluster import ZONES
 
 CORES: Final = 4

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from honeydue import commands
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
 from honeydue.config.services import Service

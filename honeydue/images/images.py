@@ -23,7 +23,7 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.clients.pulumi_internals import peek
+from honeydue.clients.pulumi.internals import peek
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import preset
 from honeydue.config.hashing import content_hash

@@ -9,9 +9,9 @@ from typing import Any
 
 import pulumi
 
-from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.pulumi_internals import is_known
+from honeydue.clients.kubernetes.client import NAMESPACE
+from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.pulumi.internals import is_known
 from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import UnreachableError
 from honeydue.hetzner.addresses import NodeAddress

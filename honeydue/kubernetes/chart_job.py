@@ -10,9 +10,9 @@ from lightkube.resources.apps_v1 import DaemonSet
 from lightkube.resources.core_v1 import Pod
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import SYSTEM
-from honeydue.clients.objects import annotation, created, filled, metadata, name_of
+from honeydue.clients.kubernetes.client import SYSTEM
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import annotation, created, filled, metadata, name_of
 from honeydue.errors import OpsError
 from honeydue.kubernetes.traefik_values import VALUES
 from honeydue.local.waiting import Report, wait_until

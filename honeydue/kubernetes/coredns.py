@@ -7,7 +7,7 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaPatchArgsDict
 
-from honeydue.clients.kubernetes import SYSTEM
+from honeydue.clients.kubernetes.client import SYSTEM
 
 
 class CoreDns(pulumi.ComponentResource):

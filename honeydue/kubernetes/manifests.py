@@ -11,7 +11,7 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes.client import NAME
 
 DATABASE: Final = "database"  # labels the backup jobs; the database itself is external
 

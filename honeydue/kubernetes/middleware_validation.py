@@ -17,9 +17,9 @@ from typing import Any, Final
 from lightkube.resources.core_v1 import Pod
 
 from honeydue import commands
-from honeydue.clients.kubernetes import NAME, NAMESPACE, SYSTEM, TRAEFIK_PODS, Kubernetes
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import filled, is_terminating, is_true, name_of
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, TRAEFIK_PODS, Kubernetes
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import filled, is_terminating, is_true, name_of
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until
 

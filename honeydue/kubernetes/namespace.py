@@ -6,7 +6,7 @@ import pulumi
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.scheduling import v1 as scheduling
 
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.kubernetes.manifests import PRIORITIES
 
 POD_SECURITY = {

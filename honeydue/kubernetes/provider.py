@@ -11,8 +11,8 @@ from typing import Any, cast
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from honeydue.clients.kubernetes import FIELD_OWNER
-from honeydue.clients.pulumi_internals import Amendment, Declaration, amend_subtree
+from honeydue.clients.kubernetes.client import FIELD_OWNER
+from honeydue.clients.pulumi.internals import Amendment, Declaration, amend_subtree
 from honeydue.kubernetes.manifests import encoded
 
 

@@ -12,7 +12,7 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pulumi_kubernetes.rbac import v1 as rbac
 
-from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.operation import is_rollback
 from honeydue.k3s import go_yaml
 from honeydue.kubernetes import chart_job

@@ -14,9 +14,9 @@ import pulumi
 from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue import commands
-from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
-from honeydue.clients.kubernetes import Kubernetes, Manifest, name_in
+from honeydue.clients.kubernetes.client import Kubernetes, Manifest, name_in
+from honeydue.clients.pulumi import state
 from honeydue.config.operation import is_rollback
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Move, Settings

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import pulumi
 
 from honeydue.application.rollout import After, Done
-from honeydue.clients.pulumi_internals import value_of
+from honeydue.clients.pulumi.internals import value_of
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report
 from honeydue.release.history import Phase

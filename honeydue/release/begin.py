@@ -15,10 +15,11 @@ from lightkube.resources.apps_v1 import Deployment
 
 from honeydue import commands
 from honeydue.application import rollout
-from honeydue.clients import lock, state
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.objects import filled, name_of
-from honeydue.clients.pulumi_internals import all_config
+from honeydue.clients.kubernetes import lock
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, name_of
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import all_config
 from honeydue.config import alerts, checks, operation, overrides, parsing, services, stacks
 from honeydue.config.base import INHERITED
 from honeydue.config.messages import SettingsError, explain, fields

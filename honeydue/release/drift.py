@@ -23,8 +23,7 @@ from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
 from honeydue import commands
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import (
+from honeydue.clients.kubernetes.client import (
     APPLY,
     CLIENT_NAME,
     FIELD_OWNER,
@@ -33,7 +32,8 @@ from honeydue.clients.kubernetes import (
     name_in,
     path,
 )
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.changes import SERVICES
 
 WORKLOADS: Final = ("Deployment", "CronJob")

@@ -20,9 +20,9 @@ from lightkube.resources.batch_v1 import CronJob, CronJobStatus
 from lightkube.resources.core_v1 import Node, Pod
 
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Manifest, name_in
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Manifest, name_in
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import (
     filled,
     is_terminating,
     is_true,

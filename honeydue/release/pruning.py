@@ -13,9 +13,10 @@ from lightkube.resources.apps_v1 import ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import ConfigMap, Pod, Secret
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import name_in, path
-from honeydue.clients.objects import created, name_of
+from honeydue.clients.kubernetes.client import name_in, path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import created, name_of
+from honeydue.clients.pulumi.state import Entry
 from honeydue.clients.registry import (
     Credentials,
     CredentialsError,
@@ -23,7 +24,6 @@ from honeydue.clients.registry import (
     UnsupportedError,
     read_only_credentials,
 )
-from honeydue.clients.state import Entry
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.history import KEPT, History

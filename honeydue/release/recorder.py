@@ -8,7 +8,7 @@ from typing import Any
 
 import pulumi
 
-from honeydue.clients import state
+from honeydue.clients.pulumi import state
 from honeydue.errors import Cause
 from honeydue.release.history import timestamp
 from honeydue.release.planning.plan import Plan

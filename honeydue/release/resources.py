@@ -8,8 +8,8 @@ from typing import Any
 import pulumi
 
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients import state
-from honeydue.clients.pulumi_internals import (
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import (
     Amendment,
     Declaration,
     amend_all,

@@ -18,9 +18,9 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.application.ingress import TRAEFIK_SECONDS
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, name_in
-from honeydue.clients.objects import metadata, name_of
+from honeydue.clients.kubernetes.client import APPLY, FIELD_OWNER, name_in
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import metadata, name_of
 from honeydue.errors import OpsError
 from honeydue.release.drift import AS_PULUMI, Drift, is_foreign, writers
 

@@ -24,11 +24,12 @@ from honeydue import commands
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.application.rollout import After, Done
-from honeydue.clients import jobs, state
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import name_in
-from honeydue.clients.objects import filled
-from honeydue.clients.pulumi_internals import value_of
+from honeydue.clients.kubernetes import jobs
+from honeydue.clients.kubernetes.client import name_in
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled
+from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.internals import value_of
 from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError

@@ -21,7 +21,7 @@ from typing import Any, Final, Literal, get_args
 
 import pulumi
 
-from honeydue.clients.pulumi_internals import value_of
+from honeydue.clients.pulumi.internals import value_of
 from honeydue.release.history import History, Revision
 from honeydue.release.release import Release
 

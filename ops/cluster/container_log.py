@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes import Kubernetes, path
-from honeydue.clients.objects import name_of, namespace_of
+from honeydue.clients.kubernetes.client import Kubernetes, path
+from honeydue.clients.kubernetes.objects import name_of, namespace_of
 from honeydue.errors import UnreachableError
 
 _IDLE_TIMEOUT: Final = 30.0  # seconds without data before reconnecting

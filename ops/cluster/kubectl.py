@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.local.processes import started
 
 

@@ -23,10 +23,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap, Namespace
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE, path
-from honeydue.clients.lock import NAME, Operation, current, is_alive, read_lock
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.client import NAMESPACE, path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.lock import NAME, Operation, current, is_alive, read_lock
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.errors import OpsError
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack

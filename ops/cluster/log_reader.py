@@ -17,9 +17,15 @@ from typing import Final, NamedTuple
 from lightkube.models.core_v1 import ContainerState, ContainerStatus
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, Kubernetes
-from honeydue.clients.log_lines import masking
-from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
+from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, Kubernetes
+from honeydue.clients.kubernetes.log_lines import masking
+from honeydue.clients.kubernetes.objects import (
+    container_statuses,
+    has_ended,
+    label,
+    name_of,
+    state_of,
+)
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.waiting import hiding_waits, waiting_for

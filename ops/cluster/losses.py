@@ -9,9 +9,9 @@ from typing import Final
 from hcloud.servers import Server
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.objects import filled
-from honeydue.clients.state import Entry
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled
+from honeydue.clients.pulumi.state import Entry
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage

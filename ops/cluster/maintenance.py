@@ -13,9 +13,9 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import SYSTEM
-from honeydue.clients.objects import created
+from honeydue.clients.kubernetes.client import SYSTEM
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import created
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError
 from honeydue.local.durations import ago

@@ -13,9 +13,9 @@ from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet
 
 from honeydue import commands
-from honeydue.clients.cluster import WHERE_TO_LOOK, Node
-from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
-from honeydue.clients.objects import annotation, filled, label, node_of
+from honeydue.clients.kubernetes.client import SYSTEM, TRAEFIK_PODS
+from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Node
+from honeydue.clients.kubernetes.objects import annotation, filled, label, node_of
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS

@@ -24,9 +24,16 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Event, Pod, Secret
 
 from honeydue import commands
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, path
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import filled, is_terminating, main_state, name_of, status_of, uid_of
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Kubernetes, path
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import (
+    filled,
+    is_terminating,
+    main_state,
+    name_of,
+    status_of,
+    uid_of,
+)
 from honeydue.config.services import RUN
 from honeydue.diagnostics.diagnosis import diagnose_pod, is_one_off, short
 from honeydue.errors import OpsError, UnreachableError

@@ -19,7 +19,7 @@ from typing import Annotated, Final
 import typer
 
 from honeydue import commands
-from honeydue.clients.cluster import Node
+from honeydue.clients.kubernetes.cluster import Node
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import K3s, check_step, minor, numbers

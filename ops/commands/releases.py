@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from honeydue import commands
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.release.history import Revision
 from ops.command import AsJson, Commands, StackOption
 from ops.terminal import paint, say, table

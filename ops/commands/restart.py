@@ -10,9 +10,9 @@ from lightkube.resources.apps_v1 import Deployment
 
 from honeydue import commands
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import path
-from honeydue.clients.objects import filled, name_of
+from honeydue.clients.kubernetes.client import path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError
 from ops.cluster.lock import acquire_lock, break_locks
 from ops.command import BreakLock, Commands, StackOption

@@ -9,7 +9,7 @@ import typer
 from lightkube.models.core_v1 import PodSpec
 
 from honeydue import commands
-from honeydue.clients.kubernetes import Manifest, name_in
+from honeydue.clients.kubernetes.client import Manifest, name_in
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
 from honeydue.release.drift import WORKLOADS

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from typing import Final
 from urllib.parse import unquote
 
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.service_parsing import RESERVED
 from honeydue.config.services import REDIS
 from honeydue.errors import OpsError

@@ -18,7 +18,7 @@ import httpx
 
 from honeydue import commands
 from honeydue.clients.https import stopped_by_cloudflare
-from honeydue.clients.kubernetes import APPLY, NAMESPACE
+from honeydue.clients.kubernetes.client import APPLY, NAMESPACE
 from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.errors import OpsError

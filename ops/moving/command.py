@@ -18,7 +18,7 @@ import typer
 
 from honeydue import commands
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.diagnostics import urls

@@ -14,7 +14,7 @@ from typing import Any, Final
 from pydantic.alias_generators import to_snake
 
 from honeydue.application.pods import PodConfiguration, pod_spec
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import middlewares, services
 from honeydue.config.services import Service

@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from typing import Any, Final
 
-from honeydue.clients.kubernetes import NAMESPACE, Kubernetes
+from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes
 
 _GROUPS: Final = {
     **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),

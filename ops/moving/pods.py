@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from subprocess import CompletedProcess
 
-from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.errors import OpsError
 from honeydue.local.processes import run
 from ops.cluster.kubectl import kubectl

@@ -7,7 +7,7 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from honeydue.clients.kubernetes import APPLY, Kubernetes
+from honeydue.clients.kubernetes.client import APPLY, Kubernetes
 from honeydue.config.settings import Move
 from honeydue.moving import standby
 from ops.moving.json_cluster import Cluster, path

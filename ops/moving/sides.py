@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config import services
 from honeydue.config.services import REDIS, Service, Services
 from honeydue.config.settings import Move

@@ -11,7 +11,7 @@ from typing import Any
 
 from pulumi import automation
 
-from honeydue.clients.state import parse
+from honeydue.clients.pulumi.state import parse
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.cli import Cli

@@ -11,7 +11,7 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from honeydue.clients.state import PASSPHRASE_FILE
+from honeydue.clients.pulumi.state import PASSPHRASE_FILE
 from honeydue.errors import OpsError
 
 VALUE: Final = "PULUMI_CONFIG_PASSPHRASE"

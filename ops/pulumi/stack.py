@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.state import ROOT
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.parsing import read_services
 from honeydue.config.services import Services
 from honeydue.config.stacks import short_name

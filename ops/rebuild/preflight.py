@@ -12,7 +12,7 @@ from hcloud.server_types import ServerType
 
 from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.cluster import SERVER_TYPES, ZONES
 from honeydue.config.validators import one_of
 from honeydue.errors import OpsError, UnreachableError

@@ -19,7 +19,7 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
-from honeydue.clients.state import ROOT
+from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.changes import IMAGES
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError

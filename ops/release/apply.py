@@ -10,7 +10,7 @@ from enum import IntEnum
 from pulumi.automation.events import EngineEvent
 
 from honeydue import commands
-from honeydue.clients.log_lines import sanitize
+from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config import operation
 from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError

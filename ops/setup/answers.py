@@ -15,7 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue.clients import registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config import services, validators
 from honeydue.config.cluster import HcloudToken
 from honeydue.config.dns import CloudflareToken

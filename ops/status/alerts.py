@@ -13,9 +13,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from honeydue import commands
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import HEARTBEAT
-from honeydue.clients.objects import created, is_terminating, name_of, namespace_of
+from honeydue.clients.kubernetes.client import HEARTBEAT
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import created, is_terminating, name_of, namespace_of
 from honeydue.config.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.config.changes import ALERTS, value
 from honeydue.diagnostics.diagnosis import Fact, Finding

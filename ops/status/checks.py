@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 from honeydue import commands, health
 from honeydue.alerts.expiries import expiries
 from honeydue.clients.cloudflare import node_of_record, public_name
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.client import NAMESPACE
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import (
     created,
     in_app_namespace,
     is_terminating,

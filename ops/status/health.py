@@ -13,9 +13,9 @@ from typing import Final, Literal
 
 from lightkube.resources.apps_v1 import DaemonSet, Deployment
 
-from honeydue.clients.kubernetes import TAG_ANNOTATION
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import annotation, filled, in_app_namespace, name_of
+from honeydue.clients.kubernetes.client import TAG_ANNOTATION
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import annotation, filled, in_app_namespace, name_of
 from honeydue.config import stacks
 from honeydue.config.changes import value
 from honeydue.config.services import REDIS, REDIS_STANDBY

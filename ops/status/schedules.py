@@ -10,10 +10,10 @@ from cronsim import CronSim, CronSimError
 from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue import health
-from honeydue.clients import jobs
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import filled, name_of
+from honeydue.clients.kubernetes import jobs
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.services import Services
 from honeydue.diagnostics.diagnosis import Finding, Objects
 from honeydue.local.durations import ago

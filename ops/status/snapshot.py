@@ -15,10 +15,10 @@ from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.kubernetes import ALL_NAMESPACES
-from honeydue.clients.lock import Operation, current
-from honeydue.clients.objects import in_app_namespace
+from honeydue.clients.kubernetes.client import ALL_NAMESPACES
+from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.kubernetes.lock import Operation, current
+from honeydue.clients.kubernetes.objects import in_app_namespace
 from honeydue.config.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects

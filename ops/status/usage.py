@@ -17,10 +17,10 @@ from lightkube.resources.core_v1 import Pod, Service
 
 from honeydue import commands, health
 from honeydue.application.redis_manifests import REDIS
-from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.client import NAMESPACE
+from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import (
     created,
     in_app_namespace,
     is_terminating,

@@ -17,8 +17,8 @@ from lightkube.resources.batch_v1 import CronJob
 from honeydue import commands
 from honeydue.application.database_jobs import restic_variables
 from honeydue.application.database_runs import BOOK
-from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import created, filled
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import created, filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.diagnostics.diagnosis import Finding
 from honeydue.errors import OpsError, UnreachableError

@@ -14,7 +14,7 @@ from hcloud.firewalls import Firewall, FirewallRule
 
 from honeydue import commands
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.changes import value
 from honeydue.config.cluster import API_PORT
 from honeydue.errors import OpsError, UnreachableError

@@ -9,8 +9,8 @@ from typing import Final
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.batch_v1 import CronJob
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import path
+from honeydue.clients.kubernetes.client import path
+from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.registry import RegistryError
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import UnreachableError

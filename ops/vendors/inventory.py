@@ -17,7 +17,7 @@ from cryptography import x509
 
 from honeydue.clients.cloudflare import Record, public_name
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 

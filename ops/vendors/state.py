@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.clients.state import SECRET
+from honeydue.clients.pulumi.state import SECRET
 from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
 from honeydue.release import store

@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from honeydue.clients.state import PASSPHRASE_FILE
+from honeydue.clients.pulumi.state import PASSPHRASE_FILE
 from ops import cli
 from ops.pulumi import passphrase
 from rehearsal.home import REPOSITORY

@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from honeydue.clients.log_lines import plain
+from honeydue.clients.kubernetes.log_lines import plain
 from ops.terminal import aligned
 
 WAIT: Final = """

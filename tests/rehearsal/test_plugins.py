@@ -14,7 +14,7 @@ from typing import Any, Final
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.kubernetes.client import Kubernetes
 from rehearsal.home import Home
 from rehearsal.plugins.server import start
 from rehearsal.tools import pulumi

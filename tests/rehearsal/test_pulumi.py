@@ -43,11 +43,11 @@ def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
 def test_only_a_newer_cli_gets_a_message_with_a_fix(tmp_path: Path, programs: Path) -> None:
     assert f"v{versions.PULUMI_CLI}" == binaries.PULUMI_VERSION
     program = """
-from honeydue.clients import pulumi_cli
-pulumi_cli.warn_of_a_newer_cli()
+from honeydue.clients.pulumi import cli
+cli.warn_of_a_newer_cli()
 pulumi_cli.versions.PULUMI_CLI = "3.200.0"
 pulumi_cli.metadata.version = lambda _: "3.201.0"
-pulumi_cli.warn_of_a_newer_cli()
+cli.warn_of_a_newer_cli()
 """
     text = preview(tmp_path, programs, PROJECT, program, PYTHONPATH=str(REPOSITORY))
     assert text.count("newer than") == text.count("newer than 3.201.0") > 0, text

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes.client import NAME
 from tests.support import sample
 from tests.support.program import run
 from tests.support.recording import Recorded, Recording

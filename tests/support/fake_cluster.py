@@ -15,8 +15,8 @@ import msgspec
 import pytest
 from lightkube.resources import apps_v1, batch_v1, core_v1
 
-from honeydue.clients.cluster import ETCD, Cluster
-from honeydue.clients.kubernetes import Response, path
+from honeydue.clients.kubernetes.client import Response, path
+from honeydue.clients.kubernetes.cluster import ETCD, Cluster
 from honeydue.k3s.releases import CARRIED
 from honeydue.local import waiting
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from werkzeug.wrappers import Response
 
-from honeydue.clients.lock import NAME
+from honeydue.clients.kubernetes.lock import NAME
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Rebuild

@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 
 from honeydue.application.traefik_middlewares import Middlewares
-from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.kubernetes import Response
+from honeydue.clients.kubernetes.client import Response
+from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
 from rehearsal.clouds.cloudflare import FakeCloudflare
@@ -101,7 +101,9 @@ def rerun(
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
     monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
-    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda *_: [*map(vars, state)])
+    monkeypatch.setattr(
+        "honeydue.clients.pulumi.state.resources_now", lambda *_: [*map(vars, state)]
+    )
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,

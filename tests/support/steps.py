@@ -56,7 +56,7 @@ class Steps:
             monkeypatch.setattr(f"honeydue.{name}", replacement)
         for name in (
             "application.rollout.require_no_singleton_on_lost_node",
-            "clients.jobs.wait_for_pre_deploy",
+            "clients.kubernetes.jobs.wait_for_pre_deploy",
             "release.verification.canary.abort",
             "release.verification.observation.Verification._template",
             "release.verification.evidence.save",
@@ -65,4 +65,4 @@ class Steps:
             "release.old_workloads.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
-        monkeypatch.setattr("honeydue.clients.state.objects", list)
+        monkeypatch.setattr("honeydue.clients.pulumi.state.objects", list)

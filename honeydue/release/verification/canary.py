@@ -14,9 +14,9 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import CLIENT_NAME, JSON_PATCH, NAME, path
-from honeydue.clients.objects import filled, is_true, metadata, name_of, status_of
+from honeydue.clients.kubernetes.client import CLIENT_NAME, JSON_PATCH, NAME, path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.config.services import Service
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.urls import UrlCheck

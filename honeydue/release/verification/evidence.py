@@ -11,9 +11,16 @@ from typing import Final
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import health
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import container_statuses, created, is_true, label, name_of, node_of
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import (
+    container_statuses,
+    created,
+    is_true,
+    label,
+    name_of,
+    node_of,
+)
 from honeydue.errors import ReleaseError
 from honeydue.health.requests import Request
 from honeydue.local.local_files import save_file

@@ -22,8 +22,15 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue import commands, health
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.objects import filled, has_ended, is_terminating, is_true, label, uid_of
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import (
+    filled,
+    has_ended,
+    is_terminating,
+    is_true,
+    label,
+    uid_of,
+)
 from honeydue.config import operation
 from honeydue.config.operation import Deploy
 from honeydue.config.services import REDIS

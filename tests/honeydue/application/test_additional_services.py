@@ -8,7 +8,7 @@ import pulumi
 import pulumi_kubernetes as k8s
 import pytest
 
-from honeydue.clients.kubernetes import FIELD_OWNER
+from honeydue.clients.kubernetes.client import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
 from tests.support import sample

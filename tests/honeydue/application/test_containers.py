@@ -13,7 +13,7 @@ import pytest
 import yaml
 from lightkube.resources.core_v1 import Event, Pod
 
-from honeydue.clients.kubernetes import PULL_SECRET, Kubernetes
+from honeydue.clients.kubernetes.client import PULL_SECRET, Kubernetes
 from honeydue.clients.registry import Credentials
 from honeydue.diagnostics.diagnosis import Objects, diagnose
 from honeydue.kubernetes.manifests import PRIORITIES, encoded

@@ -20,7 +20,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes.client import NAMESPACE
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.cluster.clients import APPLY, Api, Refused
 from rehearsal.home import REPOSITORY

@@ -27,7 +27,7 @@ from honeydue.clients import registry
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner, is_protected
 from honeydue.clients.https import stopped_by_cloudflare
-from honeydue.clients.objects import filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError, UnreachableError

@@ -13,9 +13,9 @@ from unittest import mock
 import pulumi
 import pytest
 
-from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner, is_protected
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes.client import NAME
+from honeydue.clients.pulumi import state
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
@@ -137,7 +137,7 @@ def test_a_lost_server_has_no_price_because_up_does_not_create_it(
 def test_new_keys_are_refused_when_the_cluster_exists(
     hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("honeydue.clients.state.resources", list)
+    monkeypatch.setattr("honeydue.clients.pulumi.state.resources", list)
     hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # an unmanaged server
     check(keys_known=False)
     make(hetzner, "honeydue-2")

@@ -9,7 +9,7 @@ import pulumi
 import pytest
 from cryptography import x509
 
-from honeydue.clients.kubernetes import FIELD_OWNER
+from honeydue.clients.kubernetes.client import FIELD_OWNER
 from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA
 from honeydue.config.changes import value
 from honeydue.config.versions import TRAEFIK_CHART

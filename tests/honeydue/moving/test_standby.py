@@ -45,7 +45,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     root = {"type": "pulumi:pulumi:Stack", "outputs": {"adminKubeconfig": "any"}}
-    monkeypatch.setattr("honeydue.clients.state.resources", lambda: [root])
+    monkeypatch.setattr("honeydue.clients.pulumi.state.resources", lambda: [root])
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):

@@ -13,9 +13,9 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Service
 
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import name_in
-from honeydue.clients.objects import metadata
+from honeydue.clients.kubernetes.client import name_in
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import metadata
 from honeydue.release import drift, revert
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of

@@ -15,9 +15,9 @@ from lightkube.resources.batch_v1 import CronJob, CronJobStatus, Job
 from lightkube.resources.core_v1 import Namespace, Node, Pod
 
 from honeydue.application import rollout
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, NAMESPACE, path
-from honeydue.clients.objects import filled, label
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, path
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, label
 from honeydue.config import service_parsing
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError

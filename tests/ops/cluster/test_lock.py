@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from honeydue.clients.lock import current
+from honeydue.clients.kubernetes.lock import current
 from honeydue.errors import OpsError
 from ops import cli
 from ops.cluster import lock

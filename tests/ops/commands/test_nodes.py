@@ -14,7 +14,7 @@ from unittest import mock
 import pytest
 from lightkube.resources.core_v1 import ConfigMap
 
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes.client import NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import CARRIED
 from ops.cluster import node_steps

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 import yaml
 
-from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.config.variables import fingerprint

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue.clients.kubernetes import TAG_ANNOTATION
+from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.errors import OpsError
 from honeydue.release import drift
 from ops.cluster.losses import Losses

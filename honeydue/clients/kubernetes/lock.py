@@ -11,8 +11,8 @@ from typing import Final
 
 from lightkube.resources.core_v1 import ConfigMap
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.objects import created, uid_of
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import created, uid_of
 from honeydue.local.durations import ago
 from honeydue.local.processes import run
 

@@ -13,10 +13,10 @@ import httpx2
 import pytest
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients import cluster
-from honeydue.clients.cluster import Cluster, quorum_problem
-from honeydue.clients.kubernetes import Response as ApiResponse
-from honeydue.clients.managers import Failover
+from honeydue.clients.kubernetes import cluster
+from honeydue.clients.kubernetes.client import Response as ApiResponse
+from honeydue.clients.kubernetes.cluster import Cluster, quorum_problem
+from honeydue.clients.kubernetes.failover import Failover
 from honeydue.errors import NodeError, UnreachableError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener

@@ -8,8 +8,15 @@ from collections.abc import Callable, Sequence
 from lightkube.resources.batch_v1 import Job
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes import NAMESPACE, Kubernetes
-from honeydue.clients.objects import is_true, label, main_state, name_of, status_of, uid_of
+from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes
+from honeydue.clients.kubernetes.objects import (
+    is_true,
+    label,
+    main_state,
+    name_of,
+    status_of,
+    uid_of,
+)
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.local.waiting import wait_until
 

@@ -9,7 +9,7 @@ import pytest
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Secret
 
-from honeydue.clients.log_lines import masking, sanitize
+from honeydue.clients.kubernetes.log_lines import masking, sanitize
 
 
 @pytest.mark.parametrize(

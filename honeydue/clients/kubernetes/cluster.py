@@ -24,7 +24,7 @@ from lightkube.resources.apps_v1 import DaemonSet, Deployment
 from lightkube.resources.core_v1 import Pod
 
 from honeydue import commands
-from honeydue.clients.kubernetes import (
+from honeydue.clients.kubernetes.client import (
     ALL_NAMESPACES,
     HANDS_OVER,
     SYSTEM,
@@ -33,7 +33,7 @@ from honeydue.clients.kubernetes import (
     Response,
     path,
 )
-from honeydue.clients.objects import (
+from honeydue.clients.kubernetes.objects import (
     has_ended,
     is_terminating,
     is_true,

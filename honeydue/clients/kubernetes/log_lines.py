@@ -11,8 +11,8 @@ from urllib.parse import quote, quote_plus
 
 from lightkube.resources.core_v1 import Secret
 
-from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.objects import name_of
+from honeydue.clients.kubernetes.client import Kubernetes
+from honeydue.clients.kubernetes.objects import name_of
 
 Mask = Callable[[str], str]
 _MIN_LENGTH: Final = 6  # characters; shorter values, such as a port or "true", are not masked

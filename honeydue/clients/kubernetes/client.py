@@ -27,7 +27,7 @@ from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
 from honeydue import commands
-from honeydue.clients.managers import Failover, cause_of, message_in, tls_context
+from honeydue.clients.kubernetes.failover import Failover, cause_of, message_in, tls_context
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.local.waiting import waiting_for
 

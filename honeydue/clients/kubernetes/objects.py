@@ -10,7 +10,7 @@ from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodStatus
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes import NAME, NAMESPACE
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 
 Value = TypeVar("Value")
 

@@ -22,7 +22,7 @@ def errors_of_a_program(ending: str) -> str:
 import atexit, contextlib, signal, sys
 from asyncio import new_event_loop, sleep
 from logging import CRITICAL, getLogger
-from honeydue.clients.pulumi_internals import hide_abandoned_program
+from honeydue.clients.pulumi.internals import hide_abandoned_program
 from pulumi.runtime.stack import run_pulumi_func
 
 def interrupt():

@@ -13,7 +13,7 @@ import pulumi
 import pytest
 from pulumi import automation
 
-from honeydue.clients import pulumi_internals as internals
+from honeydue.clients.pulumi import internals as internals
 from honeydue.cloudflare.credentials import refuse_other_credentials
 from rehearsal.home import REPOSITORY
 from tests.support.minimal_stack import PROJECT, environment
@@ -117,7 +117,7 @@ def test_all_config_lists_keys_in_a_subprocess_and_in_this_process(
     stack: automation.Stack, tmp_path: Path
 ) -> None:
     (tmp_path / "__main__.py").write_text(
-        "from honeydue.clients.pulumi_internals import all_config\nprint(all_config())"
+        "from honeydue.clients.pulumi.internals import all_config\nprint(all_config())"
     )
     stack.set_config("misspelt", automation.ConfigValue("value"))
     assert "'honeydue:misspelt': 'value'" in stack.preview().stdout

@@ -1,0 +1,1 @@
+"""The Kubernetes API client, with failover between managers, and helpers for its objects."""
