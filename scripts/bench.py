@@ -20,7 +20,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from honeydue.release.store import ARCHIVE
+from honeydue.release.history.store import ARCHIVE
 from rehearsal import images, serve
 from rehearsal.environment import STACK
 from rehearsal.home import REPOSITORY, Home

@@ -61,7 +61,7 @@ After = Sequence[Done]
 
 
 class Steps(Protocol):
-    """Hooks that run during `pulumi up`, such as migrations. Implemented in release/run.py."""
+    """Hooks that run during `pulumi up`, such as migrations. Implemented in release/run/run.py."""
 
     def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done: ...
 

@@ -22,7 +22,7 @@ from honeydue.config.services import Service, Services
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.moving.records import parked, serving_cluster, side_of
-from honeydue.release.standby import Standby
+from honeydue.release.run.standby import Standby
 
 PROGRESS: Final = "move"
 """The name of the ConfigMap in which `ops move` records how far the cluster migration has come."""

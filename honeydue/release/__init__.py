@@ -1,1 +1,1 @@
-"""Deploys, verifies and records releases. Start reading at run.py."""
+"""Plans, deploys, verifies and records releases. Start reading at run/run.py."""

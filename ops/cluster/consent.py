@@ -9,12 +9,13 @@ from dataclasses import dataclass, replace
 from honeydue.config.operation import OPERATION, Operation, Restore
 from honeydue.diagnostics.diagnosis import Finding
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.release import begin, drift
-from honeydue.release.begin import Inspection
-from honeydue.release.history import History, Origin
+from honeydue.release.drift import detection
+from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
+from honeydue.release.run import begin
+from honeydue.release.run.begin import Inspection
 from ops.cluster import old_cluster
 from ops.pulumi.engine import variables
 from ops.pulumi.stack import Stack
@@ -37,7 +38,7 @@ class Live:
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
         cluster = stack.connect()
-        expected: drift.Expected = drift.unmodified
+        expected: detection.Expected = detection.unmodified
         with suppress(OpsError):  # A rollback must work with a broken settings file.
             expected = old_cluster.current.expected(stack, cluster)
         try:
@@ -47,7 +48,7 @@ class Live:
             return Live(history)
 
     @property
-    def drifts(self) -> Sequence[drift.Drift]:
+    def drifts(self) -> Sequence[detection.Drift]:
         return self.inspection.drifts if self.inspection else ()
 
     def plan(self, stack: Stack, operation: Operation) -> Plan:

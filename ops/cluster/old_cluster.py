@@ -12,7 +12,7 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.errors import OpsError
-from honeydue.release.drift import Expected, unmodified
+from honeydue.release.drift.detection import Expected, unmodified
 from ops.pulumi.stack import Stack
 
 # ruff: noqa: ARG002 - a subclass needs the arguments

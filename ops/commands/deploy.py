@@ -10,7 +10,7 @@ from honeydue import commands
 from honeydue.config.changes import IMAGES, Change
 from honeydue.config.operation import Deploy, Operation, with_skips
 from honeydue.errors import OpsError
-from honeydue.release.history import History
+from honeydue.release.history.history import History
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import next_steps
 from honeydue.release.planning.restore import intended

@@ -10,7 +10,7 @@ import typer
 
 from honeydue import commands
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.release.history import Revision
+from honeydue.release.history.history import Revision
 from ops.command import AsJson, Commands, StackOption
 from ops.terminal import paint, say, table
 

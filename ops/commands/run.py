@@ -12,7 +12,7 @@ from honeydue import commands
 from honeydue.clients.kubernetes.client import Manifest, name_in
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
-from honeydue.release.drift import WORKLOADS
+from honeydue.release.drift.detection import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption
 from ops.pulumi.stack import Stack

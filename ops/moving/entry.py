@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
-from honeydue.release.drift import Expected
+from honeydue.release.drift.detection import Expected
 from ops.cluster import old_cluster
 from ops.moving import checks, progress, set_up
 from ops.moving.command import app

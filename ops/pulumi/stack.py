@@ -26,8 +26,8 @@ from honeydue.config.parsing import read_services
 from honeydue.config.services import Services
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError
-from honeydue.release.history import History
-from honeydue.release.store import read_history
+from honeydue.release.history.history import History
+from honeydue.release.history.store import read_history
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli, selected_stack
 from ops.pulumi.engine import Engine, variables

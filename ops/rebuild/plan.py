@@ -13,7 +13,7 @@ from honeydue.config.operation import Operation, Restore
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.stock import Placement
-from honeydue.release.history import History
+from honeydue.release.history.history import History
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Label, Line, describe_changes, summarize

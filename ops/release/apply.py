@@ -16,7 +16,7 @@ from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.images import build
-from honeydue.release.history import History
+from honeydue.release.history.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock

@@ -8,7 +8,7 @@ from honeydue import commands
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
-from honeydue.release.history import History
+from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import with_admin_emails
 from ops.cluster.consent import Live

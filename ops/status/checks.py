@@ -34,8 +34,8 @@ from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
 from honeydue.health.comparison import most_are
 from honeydue.local.durations import ago
-from honeydue.release.drift import Drift
-from honeydue.release.history import Origin
+from honeydue.release.drift.detection import Drift
+from honeydue.release.history.history import Origin
 from honeydue.release.planning.dangers import missed_changes
 from ops.cluster import losses, old_cluster
 from ops.pulumi.backend import Update

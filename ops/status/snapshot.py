@@ -23,8 +23,8 @@ from honeydue.config.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.errors import OpsError
-from honeydue.release import drift
-from honeydue.release.history import History
+from honeydue.release.drift import detection
+from honeydue.release.history.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster import old_cluster
 from ops.cluster.losses import Losses
@@ -58,7 +58,7 @@ class Snapshot:
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Objects = field(default_factory=Objects)
-    drifts: Sequence[drift.Drift] = ()
+    drifts: Sequence[detection.Drift] = ()
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: MaintenancePlan | None = None
@@ -126,7 +126,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     snapshot.cluster = cluster
     with snapshot.reading(Source.DRIFT):
         expected = old_cluster.current.expected(snapshot.stack, cluster)
-        snapshot.drifts = drift.compare(
+        snapshot.drifts = detection.compare(
             cluster, snapshot.stack.backend.state()["resources"], expected
         )
 

@@ -16,8 +16,8 @@ from typing import Any, Final
 from honeydue.clients.pulumi.state import SECRET
 from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
-from honeydue.release import store
-from honeydue.release.history import Origin, Revision, timestamp
+from honeydue.release.history import store
+from honeydue.release.history.history import Origin, Revision, timestamp
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
 from ops.terminal import say

@@ -18,7 +18,7 @@ import pytest
 from hypothesis import strategies
 
 from honeydue.config.operation import Restore
-from honeydue.release.history import History
+from honeydue.release.history.history import History
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import dangers
@@ -566,11 +566,11 @@ OLD_FAULTS: Final[dict[str, tuple[str, dict[str, object]]]] = {
     ),
     "a timeout counts against the release": (
         "10: it has failed|9: no reason",
-        {"honeydue.release.history.History.failures": property(any_failure)},
+        {"honeydue.release.history.history.History.failures": property(any_failure)},
     ),
     "a second rollback goes forward": (
         "it goes backwards",
-        {"honeydue.release.history.History.source_of": lambda _, revision: revision},
+        {"honeydue.release.history.history.History.source_of": lambda _, revision: revision},
     ),
     "a failed hotfix returns to the bad release": (
         "the intended release",

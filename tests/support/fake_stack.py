@@ -12,9 +12,9 @@ import pytest
 
 from honeydue.config import changes, operation
 from honeydue.k3s import go_yaml
-from honeydue.release.begin import Inspection
-from honeydue.release.history import History, Origin
+from honeydue.release.history.history import History, Origin
 from honeydue.release.planning.plan import Plan
+from honeydue.release.run.begin import Inspection
 from ops.cluster.consent import Live
 from ops.cluster.losses import Losses
 from ops.commands.deploy import deploy
@@ -117,5 +117,7 @@ def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
     monkeypatch.setattr("ops.commands.repair.complete_state", lambda _: None)
     monkeypatch.setattr("honeydue.release.verification.smoke_test.check_urls", lambda _: [])
-    monkeypatch.setattr("honeydue.release.drift.compare", lambda *_: stack.fake.production.drifts)
+    monkeypatch.setattr(
+        "honeydue.release.drift.detection.compare", lambda *_: stack.fake.production.drifts
+    )
     return stack

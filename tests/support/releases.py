@@ -1,4 +1,4 @@
-"""Simulate releases without a cluster, in the order of release/run.py.
+"""Simulate releases without a cluster, in the order of release/run/run.py.
 
 tests/honeydue/release/test_run.py checks that the program follows that order.
 """
@@ -16,11 +16,11 @@ from honeydue.config.changes import Config
 from honeydue.config.operation import Deploy, RestoreAction
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
-from honeydue.release.drift import Drift
-from honeydue.release.history import History, Origin
+from honeydue.release.drift.detection import Drift
+from honeydue.release.history.history import History, Origin
+from honeydue.release.history.release import Release
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release
 from tests.support import sample
 from tests.support.sample import EVERYTHING
 

@@ -37,7 +37,7 @@ class Steps:
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
             "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
-            "release.revert.generations": lambda _: {},
+            "release.drift.revert.generations": lambda _: {},
             "release.verification.observation.Verification._replaces_serving_pods": lambda *_: True,
             "release.verification.canary.Canary.run": lambda one: self.note(
                 f"canary of {one.service.name}"
@@ -46,11 +46,11 @@ class Steps:
             "release.verification.observation.Verification.finish": lambda *_: (
                 self.note("observation") or ""
             ),
-            "release.old_workloads.stop_predecessors": lambda _, service, *__: self.note(
+            "release.run.old_workloads.stop_predecessors": lambda _, service, *__: self.note(
                 f"room for {service.name}"
             ),
-            "release.old_workloads.retire": lambda *_: self.note("retirement"),
-            "release.pruning.prune_cluster": lambda *_: self.note("pruning"),
+            "release.run.old_workloads.retire": lambda *_: self.note("retirement"),
+            "release.run.pruning.prune_cluster": lambda *_: self.note("pruning"),
         }
         for name, replacement in replacements.items():
             monkeypatch.setattr(f"honeydue.{name}", replacement)
@@ -62,7 +62,7 @@ class Steps:
             "release.verification.evidence.save",
             "release.verification.observation.Verification.start",
             "release.verification.smoke_test.failing_urls",
-            "release.old_workloads.predecessors",
+            "release.run.old_workloads.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
         monkeypatch.setattr("honeydue.clients.pulumi.state.objects", list)

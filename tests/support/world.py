@@ -29,12 +29,12 @@ from honeydue.config.settings import Settings
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
-from honeydue.release.begin import Inspection
-from honeydue.release.history import History, Origin
+from honeydue.release.history.history import History, Origin
+from honeydue.release.history.release import Release
 from honeydue.release.planning.advice import Advice
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release
+from honeydue.release.run.begin import Inspection
 from ops import cli
 from ops.cluster import losses
 from ops.cluster.consent import Live

@@ -10,10 +10,10 @@ from honeydue.config import changes, sides
 from honeydue.config.alerts import is_configured
 from honeydue.config.base import as_text
 from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
-from honeydue.release.history import History, Origin, Revision
+from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history.release import Release, longest_prefix
 from honeydue.release.planning.advice import Step
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release, longest_prefix
 
 _AT_HETZNER: Final = ("operator", "cluster", "k3s", "protect", "hcloudToken")
 """The settings of the resources that a rollback excludes."""

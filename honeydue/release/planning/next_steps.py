@@ -27,13 +27,13 @@ from honeydue.config.operation import Restore, RestoreAction
 from honeydue.config.parsing import parse, read_services
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
-from honeydue.release.drift import WORKLOADS, Drift
-from honeydue.release.history import History, Origin, Revision
+from honeydue.release.drift.detection import WORKLOADS, Drift
+from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history.release import Release
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger, dangers, reverting_the_update
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release
 
 RECENT: Final = timedelta(days=1)
 """For how long a deploy is the likely cause of a failing service."""

@@ -15,9 +15,9 @@ from honeydue.config.parsing import parse, read_services
 from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 from honeydue.health.requests import Counts
-from honeydue.release.drift import Drift
-from honeydue.release.history import History, Origin, Revision
-from honeydue.release.release import Release, pod_templates
+from honeydue.release.drift.detection import Drift
+from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history.release import Release, pod_templates
 
 
 @dataclass(frozen=True)

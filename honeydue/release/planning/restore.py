@@ -13,9 +13,9 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.config.parsing import parse
 from honeydue.errors import OpsError
-from honeydue.release.history import KEPT, History, Revision
+from honeydue.release.history.history import KEPT, History, Revision
+from honeydue.release.history.release import Release
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release
 
 
 def intended(history: History, action: RestoreAction) -> Restore | None:

@@ -12,7 +12,7 @@ from honeydue.config import changes, messages, order, services
 from honeydue.config.changes import RELEASE
 from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
 from honeydue.config.settings import Settings
-from honeydue.release.history import Revision
+from honeydue.release.history.history import Revision
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import later_schema_changes
 

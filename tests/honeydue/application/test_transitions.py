@@ -109,7 +109,7 @@ def deploy(declared_services: Services, state: Recording) -> tuple[Recording, li
         return vendor(resource)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("honeydue.release.run.TRAEFIK_SECONDS", 0)
+        patch.setattr("honeydue.release.run.run.TRAEFIK_SECONDS", 0)
         change = sample.config("services", declared_services)
         return rerun(patch, change, state=state, outputs=on_create, steps=steps), steps.done
 

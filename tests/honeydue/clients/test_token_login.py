@@ -26,7 +26,7 @@ from honeydue.clients.registry import (
     may,
     pull_failure,
 )
-from honeydue.release.pruning import prune_repository
+from honeydue.release.run.pruning import prune_repository
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.cluster.processes import Supervised, listens

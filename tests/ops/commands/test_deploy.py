@@ -16,7 +16,8 @@ import pytest
 import typer
 
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.release import begin, drift
+from honeydue.release.drift import detection
+from honeydue.release.run import begin
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
@@ -331,11 +332,11 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def program(**_: object) -> list[object]:
-        assert begin.inspect_cluster(drift.unmodified).is_complete
+        assert begin.inspect_cluster(detection.unmodified).is_complete
         return []
 
     compare = mock.Mock(return_value=())
-    monkeypatch.setattr(drift, "compare", compare)
+    monkeypatch.setattr(detection, "compare", compare)
     monkeypatch.setattr(begin, "_connect", stack.connect)
     monkeypatch.setattr(stack.engine, "preview", program)
     stack.fake.meanwhile = program

@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.release import store
+from honeydue.release.history import store
 from ops.commands import rebuild
 from ops.commands.repair import repair
 from ops.pulumi.backend import Exported

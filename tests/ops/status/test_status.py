@@ -11,7 +11,7 @@ from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.errors import OpsError
-from honeydue.release import drift
+from honeydue.release.drift import detection
 from ops.cluster.losses import Losses
 from ops.status import checks, health
 from tests.support.fake_cluster import NO_RESPONSE, typed
@@ -156,7 +156,7 @@ def test_drift_is_reported_with_the_command_that_reverts_it(
     live = api(pods) | {"spec": {"replicas": pods}}
     live["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
     monkeypatch.setattr(
-        drift, "compare", lambda *_: [drift.Drift("Deployment", "", api(3), live, [field])]
+        drift, "compare", lambda *_: [detection.Drift("Deployment", "", api(3), live, [field])]
     )
     production.objects(node("honeydue-1"), live)
     status = health.read(production.stack)

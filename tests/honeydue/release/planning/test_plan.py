@@ -12,13 +12,13 @@ from honeydue.config.operation import Deploy
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health.requests import Counts
-from honeydue.release.begin import announce
-from honeydue.release.drift import Drift
-from honeydue.release.history import KEPT, Origin
+from honeydue.release.drift.detection import Drift
+from honeydue.release.history.history import KEPT, Origin
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render, summarize
+from honeydue.release.run.begin import announce
 from tests.support.releases import (
     FIRST,
     PASSWORD,

@@ -15,7 +15,7 @@ from honeydue.application.rollout import After, Done
 from honeydue.clients.pulumi.internals import value_of
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report
-from honeydue.release.history import Phase
+from honeydue.release.history.history import Phase
 
 Result = TypeVar("Result")
 

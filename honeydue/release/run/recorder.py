@@ -10,10 +10,10 @@ import pulumi
 
 from honeydue.clients.pulumi import state
 from honeydue.errors import Cause
-from honeydue.release.history import timestamp
+from honeydue.release.history.history import timestamp
+from honeydue.release.history.release import Release
+from honeydue.release.history.store import Store
 from honeydue.release.planning.plan import Plan
-from honeydue.release.release import Release
-from honeydue.release.store import Store
 
 
 class Recorder:

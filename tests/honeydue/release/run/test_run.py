@@ -9,9 +9,9 @@ import pytest
 
 from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.errors import OpsError
-from honeydue.release.history import History
+from honeydue.release.history.history import History
+from honeydue.release.history.store import read_history
 from honeydue.release.planning.plan import Plan
-from honeydue.release.store import read_history
 from honeydue.release.verification.observation import Verification
 from tests.support import sample
 from tests.support.program import rerun, run

@@ -26,7 +26,7 @@ from honeydue.clients.registry import (
 )
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.history import KEPT, History
+from honeydue.release.history.history import KEPT, History
 
 _HASHED: Final = re.compile(
     r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"

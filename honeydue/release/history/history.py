@@ -21,7 +21,7 @@ from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
 from honeydue.errors import Cause
 from honeydue.health.requests import Counts
-from honeydue.release.release import Release, Stored
+from honeydue.release.history.release import Release, Stored
 
 KEPT: Final = 30
 """The number of distinct successful releases whose settings and images are kept."""

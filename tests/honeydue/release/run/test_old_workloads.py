@@ -23,7 +23,7 @@ from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
 from honeydue.local.waiting import no_report
-from honeydue.release import old_workloads
+from honeydue.release.run import old_workloads
 from tests.support.cluster_objects import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]

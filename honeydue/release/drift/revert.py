@@ -22,7 +22,7 @@ from honeydue.clients.kubernetes.client import APPLY, FIELD_OWNER, name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import metadata, name_of
 from honeydue.errors import OpsError
-from honeydue.release.drift import AS_PULUMI, Drift, is_foreign, writers
+from honeydue.release.drift.detection import AS_PULUMI, Drift, is_foreign, writers
 
 _INACTIVE: Final[dict[str, dict[str, Any]]] = {
     "Deployment": {"replicas": 0},

@@ -27,8 +27,9 @@ from honeydue.config.operation import Restore
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
-from honeydue.release import drift, revert, store
-from honeydue.release.history import History, Origin
+from honeydue.release.drift import detection, revert
+from honeydue.release.history import store
+from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
@@ -39,7 +40,7 @@ from honeydue.release.planning.summary import render, summarize
 class Inspection:
     """What the Kubernetes cluster looked like when this Pulumi run started."""
 
-    drifts: Sequence[drift.Drift] = ()
+    drifts: Sequence[detection.Drift] = ()
     unavailable: Collection[str] = ()
     """The Deployments without an available pod."""
     generations: revert.Generations = field(default_factory=dict)
@@ -47,12 +48,14 @@ class Inspection:
     """False if the cluster was unreachable."""
 
     @staticmethod
-    def of(cluster: Cluster, resources: list[state.Entry], expected: drift.Expected) -> Inspection:
+    def of(
+        cluster: Cluster, resources: list[state.Entry], expected: detection.Expected
+    ) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
         generations = revert.generations(cluster)
         deployments = cluster.all(Deployment)
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
-        return Inspection(drift.compare(cluster, resources, expected), down, generations)
+        return Inspection(detection.compare(cluster, resources, expected), down, generations)
 
 
 _known: Final[list[Inspection]] = []
@@ -183,7 +186,7 @@ def announce(plan: Plan) -> None:
     for text, step in () if operation.is_from_ops() else dangers(plan):
         pulumi.log.warn(f"DANGER: {text}\n  {step or ''}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
-        is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live
+        is_frozen = drifted.kind in detection.WORKLOADS or not drifted.live
         condition = "" if is_frozen else ", unless your settings also change that object"
         pulumi.log.warn(
             f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
@@ -218,7 +221,7 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
     return lines
 
 
-def inspect_cluster(expected: drift.Expected) -> Inspection:
+def inspect_cluster(expected: detection.Expected) -> Inspection:
     """Compare the live cluster with Pulumi's state to find drift.
 
     Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
@@ -227,7 +230,9 @@ def inspect_cluster(expected: drift.Expected) -> Inspection:
         return Inspection()
     try:
         _respect_lock(cluster)
-        if _known and expected is drift.unmodified:  # Only the program knows what a move expects.
+        if (
+            _known and expected is detection.unmodified
+        ):  # Only the program knows what a move expects.
             return _known[-1]
         return Inspection.of(cluster, state.objects(), expected)
     except UnreachableError as error:
@@ -239,14 +244,14 @@ def inspect_cluster(expected: drift.Expected) -> Inspection:
         return Inspection(is_complete=False)
 
 
-def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
+def require_no_drift(cluster: Cluster, expected: detection.Expected) -> None:
     """Raise OpsError if the cluster has drifted from Pulumi's state.
 
     A deploy normally shows the operator any drift before reverting it. If the cluster was
     unreachable at that point, this later check keeps manual changes from being reverted without
     notice.
     """
-    if drifts := drift.compare(cluster, state.objects(), expected):
+    if drifts := detection.compare(cluster, state.objects(), expected):
         raise OpsError(
             f"{drifts[0].name} has drifted. The plan did not show this, because the cluster was "
             "unreachable at the time. No service was changed",

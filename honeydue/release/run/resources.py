@@ -15,7 +15,7 @@ from honeydue.clients.pulumi.internals import (
     amend_all,
     value_of,
 )
-from honeydue.release.drift import WORKLOADS, Drift
+from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.planning.plan import Plan
 
 

@@ -16,7 +16,7 @@ from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes.client import name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import metadata
-from honeydue.release import drift, revert
+from honeydue.release.drift import detection, revert
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
 from tests.support.cluster_objects import define_middlewares
@@ -51,8 +51,8 @@ class Production:
         kubectl = f'kubectl() {{ command kubectl --kubeconfig={self._file} -n honeydue "$@"; }}'
         subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
 
-    def drifts(self) -> list[drift.Drift]:
-        return drift.compare(self.cluster, self.entries, drift.unmodified)
+    def drifts(self) -> list[detection.Drift]:
+        return detection.compare(self.cluster, self.entries, detection.unmodified)
 
     def restore(self) -> None:
         revert.restore(self.cluster, self.drifts())

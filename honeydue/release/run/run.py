@@ -34,13 +34,14 @@ from honeydue.config import middlewares, operation, sides
 from honeydue.config.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.local.waiting import Report
-from honeydue.release import begin, drift, old_workloads, pruning, revert
-from honeydue.release.background import Background
-from honeydue.release.history import Phase
+from honeydue.release.drift import detection, revert
+from honeydue.release.history.history import Phase
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.recorder import Recorder
-from honeydue.release.resources import Resources
+from honeydue.release.run import begin, old_workloads, pruning
+from honeydue.release.run.background import Background
+from honeydue.release.run.recorder import Recorder
+from honeydue.release.run.resources import Resources
 from honeydue.release.verification import smoke_test
 from honeydue.release.verification.observation import Verification
 
@@ -65,7 +66,7 @@ class ReleaseRun:
     _cluster: Cluster
     _verification: Verification
 
-    def __init__(self, plan: Plan, parked: Collection[str], expected: drift.Expected) -> None:
+    def __init__(self, plan: Plan, parked: Collection[str], expected: detection.Expected) -> None:
         self._inspection = begin.inspect_cluster(expected)
         self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
@@ -74,7 +75,7 @@ class ReleaseRun:
         self._has_cluster = False
         self._built = plan
         """The plan with the digests of its images, after the build."""
-        self._drifts: list[drift.Drift] = []
+        self._drifts: list[detection.Drift] = []
         """The drift that is still to be reverted."""
         self._generations: revert.Generations = {}
         self._rollouts: dict[str, list[str]] = {}

@@ -22,8 +22,8 @@ from typing import Any, Final, Literal, get_args
 import pulumi
 
 from honeydue.clients.pulumi.internals import value_of
-from honeydue.release.history import History, Revision
-from honeydue.release.release import Release
+from honeydue.release.history.history import History, Revision
+from honeydue.release.history.release import Release
 
 STASH: Final = "pulumi:index:Stash"
 ARCHIVE: Final = "honeydue:release:History"

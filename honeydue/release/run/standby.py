@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.drift import Expected, unmodified
+from honeydue.release.drift.detection import Expected, unmodified
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,1 @@
+"""Detects manual changes to the cluster's objects, and reverts them."""

@@ -1,0 +1,1 @@
+"""What was deployed: releases, their revisions, and how Pulumi's state stores them."""
