@@ -15,7 +15,7 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
 from honeydue.errors import OpsError, UnreachableError
@@ -48,7 +48,7 @@ def _require_running_rehearsal() -> None:
         except ConnectionRefusedError:
             what = "this shell targets the rehearsal (the local simulation), which is not running"
             raise OpsError(
-                what, f"{commands.make('rehearse')}; to target production, open a new shell"
+                what, f"{suggest.make('rehearse')}; to target production, open a new shell"
             ) from None
 
 
@@ -78,7 +78,7 @@ def _require_firewall_access(stack: Stack) -> None:
     if address := firewall.blocked_address(stack):
         what = f"the firewall does not allow this machine ({address}) to reach the API server"
         if not (sys.stdin.isatty() and confirmed(f"Note: {what}. Allow it?", yes=False)):
-            raise OpsError(what, commands.ops("allow-ip"))
+            raise OpsError(what, suggest.ops("allow-ip"))
         firewall.allow(stack, address)
 
 

@@ -13,7 +13,7 @@ from unittest import mock
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.pulumi.internals import hide_abandoned_program
 from rehearsal.tools import binaries
 
@@ -51,11 +51,11 @@ def _allow_overrides() -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def _plain_advice() -> Iterator[None]:
     """Reset the stack for suggested commands, which an in-process run may have set."""
-    os.environ.pop(commands.STACK, None)
-    os.environ.pop(commands.FULL_NAME, None)
+    os.environ.pop(suggest.STACK, None)
+    os.environ.pop(suggest.FULL_NAME, None)
     yield
-    os.environ.pop(commands.STACK, None)
-    os.environ.pop(commands.FULL_NAME, None)
+    os.environ.pop(suggest.STACK, None)
+    os.environ.pop(suggest.FULL_NAME, None)
 
 
 @pytest.fixture(autouse=True)

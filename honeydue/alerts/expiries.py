@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 import yaml
 from cryptography import x509
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
 from honeydue.config import versions
 from honeydue.config.changes import Config, value
@@ -16,7 +16,7 @@ from honeydue.health import Expiry
 
 
 def expiries(
-    config: Config, kubeconfigs: Mapping[str, str], shell: commands.Shell
+    config: Config, kubeconfigs: Mapping[str, str], shell: suggest.Shell
 ) -> Iterator[Expiry]:
     """Yield when each CA and kubeconfig expires, and when the nodes' OS reaches end of life.
 

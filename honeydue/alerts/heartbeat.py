@@ -18,7 +18,7 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.rbac import v1 as rbac
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.application.network_rules import heartbeat_policy
@@ -34,7 +34,7 @@ from honeydue.release.verification import smoke_test
 
 SOURCES: Final = (
     "honeydue/alerts/monitor.py",
-    "honeydue/commands.py",
+    "honeydue/suggest.py",
     "honeydue/health/__init__.py",
     "honeydue/health/requests.py",
     "cronsim/__init__.py",
@@ -188,7 +188,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
         has_redis_standby=settings.has_redis_standby,
-        expiries=[*expiries(settings.config, kubeconfigs, commands.Shell(settings.stack))],
+        expiries=[*expiries(settings.config, kubeconfigs, suggest.Shell(settings.stack))],
         k3s_support=versions.SUPPORTED_UNTIL,
     )
     return json.dumps(asdict(config))
@@ -200,7 +200,7 @@ def _pod_spec(code_name: str, config: pulumi.Output[str], stack: str) -> core.Po
     env: list[core.EnvVarArgsDict] = [
         {"name": "PYTHONPATH", "value": "/opt/code"},
         {"name": "CONFIG", "value": config},
-        {"name": commands.STACK, "value": stack},
+        {"name": suggest.STACK, "value": stack},
     ]
     container: core.ContainerArgsDict = {
         "name": HEARTBEAT,

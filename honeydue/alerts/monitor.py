@@ -32,7 +32,7 @@ from urllib import request
 from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.health import Json, Problem, requests
 
 INTERVAL_SECONDS: Final = 60
@@ -115,7 +115,7 @@ class Monitor:
             try:
                 problems.extend(check(now))
             except Exception as error:
-                fix = commands.ops("status")
+                fix = suggest.ops("status")
                 problems.append(Problem(name, "check failed", _reason(error), fix, urgent))
             return problems
 
@@ -133,7 +133,7 @@ class Monitor:
             is_planned = any(_is_in_maintenance(name, node, plan, now) for plan in plans.values())
             if not is_planned and not (node and health.has_condition(node, "Ready")):
                 cause = "it is not Ready. Some requests will time out until it is removed from DNS"
-                yield Problem(name, "down", cause, commands.ops("rebuild"), urgent=True)
+                yield Problem(name, "down", cause, suggest.ops("rebuild"), urgent=True)
 
     def _services(self, now: datetime) -> Iterator[Problem]:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
@@ -144,7 +144,7 @@ class Monitor:
             crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
             if name not in deployments:
                 yield Problem(
-                    name, "unavailable", "it was deleted", commands.ops("status"), urgent=True
+                    name, "unavailable", "it was deleted", suggest.ops("status"), urgent=True
                 )
             elif crashing:
                 yield _service_problem(
@@ -179,7 +179,7 @@ class Monitor:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
                 logged += requests.read_access_log(log)
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
-                yield Problem(name, "check failed", _reason(error), commands.ops("status"))
+                yield Problem(name, "check failed", _reason(error), suggest.ops("status"))
         yield from self._error_rates(logged, now)
 
     def _error_rates(self, logged: Sequence[requests.Request], now: datetime) -> Iterator[Problem]:
@@ -207,7 +207,7 @@ class Monitor:
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:
     """Report a failing service. The fix depends on the history, which only `ops` can read."""
-    return Problem(about or service, symptom, cause, commands.ops("status"), urgent=True)
+    return Problem(about or service, symptom, cause, suggest.ops("status"), urgent=True)
 
 
 def _is_in_maintenance(name: str, node: Json | None, plan: Json, now: datetime) -> bool:
@@ -253,7 +253,7 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
         if redirects.first in expected:  # The target of an intended redirect need not be ours.
             return None
         return Problem(
-            url, "fails", f"no response: {_reason(error)}", commands.ops("status"), urgent=True
+            url, "fails", f"no response: {_reason(error)}", suggest.ops("status"), urgent=True
         )
     with response:
         status, host = response.status, urlsplit(response.url).hostname or ""

@@ -14,7 +14,7 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Pod, Secret
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application import job_runs
 from honeydue.application.database_jobs import job_credentials
 from honeydue.clients.kubernetes import jobs
@@ -126,14 +126,14 @@ def _started_steps(pods: Sequence[Pod]) -> list[str]:
 
 def _failure(cluster: Cluster, pods: Sequence[Pod]) -> OpsError:
     if not (steps := _started_steps(pods)):
-        return OpsError("the database job's pod did not start", commands.ops("status"))
+        return OpsError("the database job's pod did not start", suggest.ops("status"))
     log = cluster.log(name_of(pods[-1]), container=steps[-1], tailLines=20)
     return OpsError(f"the {steps[-1]} step failed\n{_quoted(log)}", _fix_for(log))
 
 
 def _fix_for(log: str) -> str:
     """Return advice for a failed step, based on what PostgreSQL or database.sh has logged."""
-    wait_longer = commands.pulumi("config set --path honeydue:database.backups.lockSeconds 600")
+    wait_longer = suggest.pulumi("config set --path honeydue:database.backups.lockSeconds 600")
     fixes = {
         "password authentication failed": "correct the database password in the stack config",
         "PooledConnection": f"set honeydue:database.directHost: {BOOK}#set-it-up",
@@ -148,8 +148,8 @@ def _fix_for(log: str) -> str:
             f"backup's locks: {wait_longer}"
         ),
         "server version mismatch": (
-            f"update the PostgreSQL client image: {commands.make('update')}, then: "
-            f"{commands.ops('deploy --settings-only')}"
+            f"update the PostgreSQL client image: {suggest.make('update')}, then: "
+            f"{suggest.ops('deploy --settings-only')}"
         ),
         "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
         "already exists": "choose another name, or use that database if an earlier run restored it",

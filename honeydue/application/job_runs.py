@@ -10,7 +10,7 @@ from typing import Final
 from lightkube.resources.batch_v1 import Job
 from lightkube.resources.core_v1 import Event, Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application.rollout import FAILURE_SECONDS, explain
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
@@ -76,4 +76,4 @@ def _require_start(
     if timed_out or (problem and problem.permanent):
         error = explain(cluster, f"{title} cannot start", problem)
         jobs.delete(cluster, job)  # Prevent it from starting later, unattended.
-        raise error if problem else OpsError(error.what, commands.ops("status"))
+        raise error if problem else OpsError(error.what, suggest.ops("status"))

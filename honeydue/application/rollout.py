@@ -16,7 +16,7 @@ from lightkube.models.apps_v1 import DeploymentStatus
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
@@ -341,7 +341,7 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
         if (node := node_of(pod)) in lost:
             raise PlatformError(
                 f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
-                f"{commands.ops('status')}\n"
+                f"{suggest.ops('status')}\n"
                 "       To unblock it now (only if that server is powered off or deleted, "
                 f"or else {name} will run twice): "
                 f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from json import JSONDecodeError
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.local.waiting import waiting_for
@@ -174,7 +174,7 @@ class Cloudflare:
     def _zone(self) -> str:
         if not self._zone_id:  # The SDK would raise ValueError.
             what = "honeydue:dns.zoneId is not set"
-            raise RefusedError(what, commands.ops("init"), "invalid_input")
+            raise RefusedError(what, suggest.ops("init"), "invalid_input")
         return self._zone_id
 
     @contextmanager
@@ -202,7 +202,7 @@ def _explain(error: APIError, task: str) -> OpsError:
         return UnreachableError(what, "try again later: https://www.cloudflarestatus.com")
     if status in (401, 403):  # An unknown token and a missing permission get the same response.
         needed = next(PERMISSIONS[part] for part in PERMISSIONS if part in error.request.url.path)
-        set_token = commands.pulumi("config set --secret honeydue:cloudflareToken")
+        set_token = suggest.pulumi("config set --secret honeydue:cloudflareToken")
         fix = (
             f"at {TOKENS}, give the token {needed} permission. "
             f"If the token no longer exists, create one and run: {set_token}"

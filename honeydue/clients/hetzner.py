@@ -26,7 +26,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import Server
 from hcloud.ssh_keys import SSHKey
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
@@ -258,19 +258,19 @@ def _explain(error: Exception, task: str) -> OpsError:
 
 def _fix(code: str) -> str:
     """Return the advice for an error code (https://docs.hetzner.cloud/reference/cloud#errors)."""
-    set_token = commands.pulumi("config set --secret honeydue:hcloudToken")
+    set_token = suggest.pulumi("config set --secret honeydue:hcloudToken")
     return {
         "unauthorized": set_token,
         "token_readonly": f"create a token with Read & Write permission, then: {set_token}",
         "forbidden": f"check your role in the project: {CONSOLE}",
         "resource_limit_exceeded": f"request an increase at {CONSOLE}, under Limits",
-        "uniqueness_error": commands.ops("repair"),
+        "uniqueness_error": suggest.ops("repair"),
         "protected": f"if this change is intended, disable the protection at {CONSOLE}",
-        "not_found": commands.ops("status"),
+        "not_found": suggest.ops("status"),
         "locked": "wait for the other action on this resource to finish, then rerun the command",
         "conflict": "rerun the command",
         "rate_limit_exceeded": "try again in ten minutes",
-        "deprecated_api_endpoint": commands.make("update"),
+        "deprecated_api_endpoint": suggest.make("update"),
         **dict.fromkeys(("maintenance", "unavailable", "resource_unavailable"), _LATER),
         **dict.fromkeys(("server_error", "service_error", "timeout"), _LATER),
     }.get(code, "correct that error, then rerun the command")

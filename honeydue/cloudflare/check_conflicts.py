@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import pulumi
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import when_unknown
@@ -70,7 +70,7 @@ class HostClaim:
                     warnings.append(_unmanaged_conflict(problem, records[0].type))
                 elif owner == (self.cluster, self.stack):
                     leftover = f"{problem}, left over from an interrupted run of this stack"
-                    fix = f"{commands.ops('repair')}; if the record remains, delete it at {CONSOLE}"
+                    fix = f"{suggest.ops('repair')}; if the record remains, delete it at {CONSOLE}"
                     warnings.append(f"{leftover}\n  fix: {fix}")
                 else:
                     warnings.append(self._stack_conflict(problem, owner[1]))

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 
 import pulumi
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import when_unknown
@@ -73,7 +73,7 @@ def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value
         f"which also affects {', '.join(hosts)}"
     )
     if setting == "ssl":
-        keep = commands.pulumi(f"config set --path honeydue:dns.ssl {current}")
+        keep = suggest.pulumi(f"config set --path honeydue:dns.ssl {current}")
         warning += (
             ". Requests to them will fail unless their origin servers support this mode\n"
             f"  fix: to keep the current mode: {keep}"
@@ -95,7 +95,7 @@ def before_creating(
             pulumi.log.warn(
                 f"the rule for honeydue:dns.{setting} already exists at Cloudflare, but not in "
                 "Pulumi's state. An interrupted run probably created it"
-                f"\n  fix: {commands.ops('repair')}"
+                f"\n  fix: {suggest.ops('repair')}"
             )
         elif problem:
             raise pulumi.RunError(f"honeydue:dns.{setting} {problem}")
@@ -111,7 +111,7 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Left
     already has a rate limit ruleset that is empty or named after this cluster. An interrupted run
     probably created that ruleset without recording it in Pulumi's state.
     """
-    disable = f"pulumi config set -s {commands.full_name(stack)} --path honeydue:dns.clientLimit 0"
+    disable = f"pulumi config set -s {suggest.full_name(stack)} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
     if denied:
         return f"{denied}\n  Or disable the limit, and let one client flood the site: {disable}"
@@ -139,7 +139,7 @@ def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
             "on the free plan at "
             "https://one.dash.cloudflare.com\n"
             "  Or disable the login, and let anyone reach the admin hosts: "
-            f"pulumi config rm -s {commands.full_name(stack)} --path honeydue:dns.adminEmails"
+            f"pulumi config rm -s {suggest.full_name(stack)} --path honeydue:dns.adminEmails"
         )
     return LEFTOVER if application else ""
 

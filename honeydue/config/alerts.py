@@ -7,7 +7,7 @@ from typing import Annotated, Final, Self
 
 from pydantic import SecretStr, model_validator
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.base import Section, is_off, refuse, secret
 from honeydue.config.changes import ALERTS, BACKUPS, Config, value
 from honeydue.config.validators import matching
@@ -53,6 +53,6 @@ def unconfigured_warnings(config: Config) -> Iterator[Problem]:
     """Yield a warning if alerts or backups are neither configured nor explicitly set to false."""
     for name, (path, consequence) in SAFEGUARDS.items():
         if value(config, path) is None:
-            disable = commands.pulumi(f"config set --path {path} false")
-            fix = f"{commands.ops('init')}\n       or, to turn them off: {disable}"
+            disable = suggest.pulumi(f"config set --path {path} false")
+            fix = f"{suggest.ops('init')}\n       or, to turn them off: {disable}"
             yield Problem(name, "not configured", consequence, fix)

@@ -15,7 +15,7 @@ from typing import Final, Union, get_args, get_origin
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.base import REMOVE, Advice, Error, Place, as_text, names_in
 from honeydue.config.preset import ENVIRONMENT, SECRETS
 from honeydue.config.services import MountedFile, ServiceConfig
@@ -51,7 +51,7 @@ class SettingsError(Exception):
         text += " Nothing was changed.\n\n" + "\n\n".join(map(str, self.problems))
         if any(problem.is_secret for problem in self.problems):
             text += "\n\nWithout a value, `pulumi config set --secret` prompts with hidden input."
-        return f"{text}\nTo be prompted for all missing settings, run: {commands.ops('init')}"
+        return f"{text}\nTo be prompted for all missing settings, run: {suggest.ops('init')}"
 
 
 @cache
@@ -93,7 +93,7 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
     if suggestion == REMOVE:
         fix = _remove(place, stack)
     elif isinstance(suggestion, Advice):
-        fix = re.sub(r"(-s|--stack) \{stack}", rf"\1 {commands.full_name(stack)}", suggestion)
+        fix = re.sub(r"(-s|--stack) \{stack}", rf"\1 {suggest.full_name(stack)}", suggestion)
         fix = fix.replace("{stack}", stack)
     elif names[1:] and names[0] in _VARIABLES:
         fix = _set_variable(place, suggestion, stack)
@@ -179,7 +179,7 @@ def _set_field(place: Place, field: FieldInfo, suggestion: str, stack: str) -> s
 
 
 def _remove(place: Place, stack: str) -> str:
-    return f"pulumi config rm -s {commands.full_name(stack)} {_quoted(place)}"
+    return f"pulumi config rm -s {suggest.full_name(stack)} {_quoted(place)}"
 
 
 def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
@@ -190,7 +190,7 @@ def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
     option = " --secret" if secret else ""
     if secret and value.startswith("<"):
         option += " --raw"  # Keeps the file's last newline.
-    command = f"pulumi config set -s {commands.full_name(stack)}{option} {_quoted(place)}"
+    command = f"pulumi config set -s {suggest.full_name(stack)}{option} {_quoted(place)}"
     return f"{value} {command}" if value.endswith("|") else f"{command} {value}".strip()
 
 

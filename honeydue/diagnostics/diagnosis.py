@@ -18,7 +18,7 @@ from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE
 from honeydue.clients.kubernetes.objects import (
     condition,
@@ -151,13 +151,13 @@ def _pull_rules(node: str, image: str) -> Sequence[Explanation]:
 
     "failed to authorize" is no evidence: containerd begins every error of a token request with it.
     """
-    set_token = commands.pulumi("config set --secret --path 'docker:registryAuth[0].password'")
+    set_token = suggest.pulumi("config set --secret --path 'docker:registryAuth[0].password'")
     denied = r"\b40[13]\b|nauthorized|no basic auth|denied|orbidden"
     is_prebuilt = re.search(r":[^/]+@", image)  # The images that we build are run without a tag.
     inspect = f"docker buildx imagetools inspect {image}"
     return (
         Explanation(
-            "no space left", "the node's disk is full", commands.ops(f"nodes replace {node}")
+            "no space left", "the node's disk is full", suggest.ops(f"nodes replace {node}")
         ),
         Explanation(
             denied if is_prebuilt else f"anonymous token.*({denied})",
@@ -169,7 +169,7 @@ def _pull_rules(node: str, image: str) -> Sequence[Explanation]:
         Explanation(
             denied,
             "the registry rejected the nodes' credentials: the token is invalid or has expired",
-            f"{set_token} && {commands.ops('deploy --settings-only')}",
+            f"{set_token} && {suggest.ops('deploy --settings-only')}",
             permanent=True,
             change={},
         ),
@@ -187,7 +187,7 @@ def _pull_rules(node: str, image: str) -> Sequence[Explanation]:
         Explanation(
             "not found|NotFound|manifest unknown|does not exist|name unknown",
             "the image is not in the registry",
-            f"check its name and digest: {inspect}" if is_prebuilt else commands.ops("rebuild"),
+            f"check its name and digest: {inspect}" if is_prebuilt else suggest.ops("rebuild"),
             permanent=True,
         ),
     )
@@ -339,7 +339,7 @@ class _Pod:
                 return None
             cause = "it has been starting for more than a minute"
             message = self._event("Unhealthy", "Startup probe")
-            fix = commands.ops(f"logs {label(self.pod) or name_of(self.pod)}")
+            fix = suggest.ops(f"logs {label(self.pod) or name_of(self.pod)}")
             return self._finding("starting", message, cause, fix, critical=False)
         if age < _SETTLING:
             return None
@@ -394,7 +394,7 @@ class _Pod:
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
         finding = Finding(service, symptom, short(message), cause, fix, critical, permanent)
         if service == REDIS_STANDBY:  # No user and no other service depends on it.
-            return replace(finding, critical=False, fix=fix or commands.ops(f"logs {service}"))
+            return replace(finding, critical=False, fix=fix or suggest.ops(f"logs {service}"))
         return replace(finding, kind=Kind.POD if fix else kind, service=service, pods=(name,))
 
     def _event(self, reason: str, containing: str = "") -> str:

@@ -14,7 +14,7 @@ from collections.abc import Collection, Container, Iterable, Iterator, Mapping, 
 from datetime import date, datetime, timedelta
 from typing import Any, Final, NamedTuple
 
-from honeydue import commands
+from honeydue import suggest
 
 KUBECTL: Final = "kubectl -n honeydue"
 
@@ -209,8 +209,8 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
     limit = int(info["maxmemory"])
     used = (int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])) / (limit or math.inf)
     size = f"{2 * limit // 2**20}Mi"
-    configure = commands.pulumi(f"config set --path honeydue:redis.memory {size}")
-    grow = f"{configure} && {commands.ops('deploy --settings-only')}"
+    configure = suggest.pulumi(f"config set --path honeydue:redis.memory {size}")
+    grow = f"{configure} && {suggest.ops('deploy --settings-only')}"
     change = {"honeydue:redis.memory": size}
     rejections = info.get("errorstat_OOM")
     # Client buffers count too, so a full Redis hovers just below its limit.
@@ -304,12 +304,12 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
 
 def _full_disk(node: str) -> Problem:
     cause = "deleting unused images no longer frees enough space. Pods are evicted at 85 % full"
-    return Problem(f"{node}'s disk", "nearly full", cause, commands.ops(f"nodes replace {node}"))
+    return Problem(f"{node}'s disk", "nearly full", cause, suggest.ops(f"nodes replace {node}"))
 
 
 def _expiring_certificates(node: str) -> Problem:
     cause = "K3s renews them only when it restarts"
-    fix = commands.ops(f"nodes restart {node}")
+    fix = suggest.ops(f"nodes restart {node}")
     return Problem(f"{node}'s K3s certificates", "expiring", cause, fix)
 
 
@@ -382,5 +382,5 @@ def k3s_expiry(nodes: Iterable[Json], known: Mapping[str, str]) -> Iterator[Expi
     versions = [node["status"].get("nodeInfo", {}).get("kubeletVersion", "") for node in nodes]
     if minors := [int(minor) for minor in re.findall(r"\bv1\.(\d\d)\.", " ".join(versions))]:
         day = end_of_life(min(minors), known)
-        fix = commands.ops(f"nodes upgrade v1.{min(minors) + 1}")
+        fix = suggest.ops(f"nodes upgrade v1.{min(minors) + 1}")
         yield Expiry(f"security support for K3s v1.{min(minors)}", str(day), fix)

@@ -14,7 +14,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import Server
 from pydantic import SecretStr
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi import state
@@ -103,7 +103,7 @@ def refuse_new_keys(project: Project, stack: str) -> None:
             f"this plan would generate new keys for the cluster on {servers}, which would lock "
             "you out of it. Either you are logged in to the wrong Pulumi backend, or the Pulumi "
             "state was lost",
-            f"ops status --stack {commands.full_name(stack)}",
+            f"ops status --stack {suggest.full_name(stack)}",
         )
 
 
@@ -130,7 +130,7 @@ def refuse_changed(cluster: ClusterSettings, project: Project, *, can_replace: b
             )
         else:
             fix = "keep this server until the cluster runs: " + " && ".join(
-                commands.pulumi(f"config set --path 'honeydue:cluster.nodes[{index}].{key}' {old}")
+                suggest.pulumi(f"config set --path 'honeydue:cluster.nodes[{index}].{key}' {old}")
                 for key, old, _ in changes
             )
         errors.append(what + FIX + fix)
@@ -162,7 +162,7 @@ def refuse_stranded_addresses(cluster: ClusterSettings, project: Project) -> Non
             raise NodeError(
                 f"the location of {name} in honeydue:cluster is {wanted[name]}, but an earlier run "
                 f"created its primary IPs in {old}, and they cannot move",
-                f"to replace them and order the server: {commands.ops('rebuild')}",
+                f"to replace them and order the server: {suggest.ops('rebuild')}",
             )
 
 
@@ -175,7 +175,7 @@ def refuse_vanished(project: Project) -> None:
         raise NodeError(
             f"Pulumi's state contains {names}, but Hetzner has no such server. Its order failed "
             "after it was accepted, or it was deleted before it joined the cluster",
-            commands.ops("repair"),
+            suggest.ops("repair"),
         )
 
 
@@ -184,7 +184,7 @@ async def describe_new(
 ) -> None:
     """Log the cost of new servers, and warn about availability, limits and an outdated K3s."""
     if not project.ours and (old := end_of_life_warning(k3s)):
-        fix = f"{commands.pulumi('config rm honeydue:k3s')} && {commands.ops('init')}"
+        fix = f"{suggest.pulumi('config rm honeydue:k3s')} && {suggest.ops('init')}"
         pulumi.log.warn(f"{old}\n  fix: {fix}")
     created = new_servers(cluster) - project.names
     new = {

@@ -11,7 +11,7 @@ from typing import Final
 import pulumi
 from hcloud.servers import Server
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
 from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.kubernetes.objects import filled
@@ -105,7 +105,7 @@ def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
     for node in nodes.values():
         if not node.ready:
             why = "If a background worker runs on it, no new worker will start until it recovers"
-            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: {commands.ops('status')}")
+            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: {suggest.ops('status')}")
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
@@ -156,11 +156,11 @@ def refuse_undrained_deletion(
     for name, server in servers.items():
         is_node = name in nodes or not nodes
         if name not in configured and is_node and not is_protected(server):
-            protect = commands.pulumi("config set honeydue:protect true")
+            protect = suggest.pulumi("config set honeydue:protect true")
             raise NodeError(
                 f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
                 "has left the cluster, because honeydue:protect is false\n"
-                f"  fix: add it back to the list, then: {protect}; {commands.pulumi('up')}. "
+                f"  fix: add it back to the list, then: {protect}; {suggest.pulumi('up')}. "
                 "That enables draining before deletion, so you can then remove it again"
             )
 
@@ -237,7 +237,7 @@ def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
             try:
                 hetzner.power(server, "poweroff")
             except OpsError as error:
-                rebuild = commands.ops("rebuild")
+                rebuild = suggest.ops("rebuild")
                 fix = (
                     f"retry: {rebuild}\n       If it fails again, first delete {name} at {CONSOLE}"
                 )
@@ -268,7 +268,7 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> N
             f"timed out waiting for nodes to join the cluster: {'; '.join(left)}\n"
             f"  fix: {WHERE_TO_LOOK}. Rerun the command to resume.\n"
             "       If a server never joins, delete it in the Hetzner Console, then: "
-            f"{commands.ops('rebuild')}\n"
-            f"       If this cluster has never been up: {commands.ops('rebuild --new-keys')}"
+            f"{suggest.ops('rebuild')}\n"
+            f"       If this cluster has never been up: {suggest.ops('rebuild --new-keys')}"
         )
     wait_until(pods, TRAEFIK_SECONDS, _log_progress)

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 
 import pulumi
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.pulumi.internals import peek
@@ -56,7 +56,7 @@ class NodeRemoval:
             raise NodeError(
                 f"server {name} cannot be deleted or replaced by Pulumi while it is listed in "
                 "honeydue:cluster.nodes\n"
-                f"  fix: to reinstall it in place: {commands.ops(f'nodes replace {name}')}\n"
+                f"  fix: to reinstall it in place: {suggest.ops(f'nodes replace {name}')}\n"
                 "       To delete all nodes: docs/book/02-nodes-and-network.md#delete-everything"
             )
         async with self._one_at_a_time:
@@ -81,7 +81,7 @@ class NodeRemoval:
             other: node for other, node in {**new, **nodes}.items() if other not in self._removed
         }
         if why := quorum_problem(remaining, name, leaves=True):
-            raise NodeError(f"{name} cannot be removed: {why}\n  fix: {commands.ops('status')}")
+            raise NodeError(f"{name} cannot be removed: {why}\n  fix: {suggest.ops('status')}")
 
     def _drain_and_remove(self, name: str, cluster: Cluster) -> None:
         def say(line: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import is_parked, node_of_record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi import state
@@ -80,15 +80,15 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
     It is required if most control plane nodes are gone, or if an earlier rebuild is unfinished.
     """
     if is_rebuild_unfinished(state.resources()) and not is_rebuild():
-        raise NodeError("a rebuild of the cluster is unfinished", commands.ops("rebuild"))
+        raise NodeError("a rebuild of the cluster is unfinished", suggest.ops("rebuild"))
     lost = skipped_servers(cluster)
     if 2 * sum(node.name in lost for node in cluster.managers) > len(cluster.managers):
         raise NodeError(
             f"etcd has lost its quorum, because these servers no longer exist: {', '.join(lost)}",
-            commands.ops("rebuild"),
+            suggest.ops("rebuild"),
         )
     for name in lost:
-        fix = commands.ops("rebuild")
+        fix = suggest.ops("rebuild")
         pulumi.log.warn(
             f"{name} has no server at Hetzner, so this run will skip that node\n  fix: {fix}"
         )

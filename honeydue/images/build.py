@@ -31,7 +31,7 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.registry import (
     Credentials,
     CredentialsError,
@@ -196,14 +196,14 @@ def main(request: BuildRequest) -> dict[str, Any]:
         raise BuildError(
             f"the image of {missing[0].service} is missing from the registry, "
             "and a rollback does not build images",
-            commands.ops(f"deploy {request.commit}"),
+            suggest.ops(f"deploy {request.commit}"),
         )
     if request.commit == INHERITED:
         raise BuildError(
             f"{missing[0].service} must be rebuilt: its image is missing from the registry, or its "
             "build settings have changed. But that image came from the old cluster, and the "
             "commit it was built from is unknown",
-            f"deploy a commit: {commands.ops('deploy')}",
+            f"deploy a commit: {suggest.ops('deploy')}",
         )
     with explained(request):
         services = ", ".join(image.service for image in missing)
@@ -230,7 +230,7 @@ def explained(request: BuildRequest) -> Iterator[None]:
     except BuildError as failed:
         for tool, pattern, *texts in CAUSES:
             if tool == failed.tool and re.search(pattern, failed.last_error.lower()):
-                values = {**vars(request), "config_set": commands.pulumi("config set")}
+                values = {**vars(request), "config_set": suggest.pulumi("config set")}
                 cause, fix = (text.format_map(values) for text in texts)
                 raise BuildError(cause, fix, failed.output) from None
         raise
@@ -296,7 +296,7 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
         if isinstance(error, CredentialsError) and not is_rollback():
             raise BuildError(
                 f"{registry.server} rejects the pull token",
-                commands.pulumi("config set --secret --path 'docker:registryAuth[0].password'"),
+                suggest.pulumi("config set --secret --path 'docker:registryAuth[0].password'"),
             ) from None
         print(f"warning: {registry.server} is unreachable: {error}", file=sys.stderr)
         return images
@@ -406,7 +406,7 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
             setting = f"honeydue:services.{image.service}.build.dockerfile"
             raise BuildError(
                 f"the commit has no file {image.dockerfile}, from which {image.service} is built",
-                commands.pulumi(f"config set --path {setting} FILE"),
+                suggest.pulumi(f"config set --path {setting} FILE"),
             )
     with_pages = [image for image in request.images if image.has_pages]
     for image in missing:
@@ -427,7 +427,7 @@ def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> Non
         fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
         if name not in image.shared:
             setting = f"honeydue:services.{image.service}.build.args"
-            remove = commands.pulumi(f"config rm --path '{setting}[\"{name}\"]'")
+            remove = suggest.pulumi(f"config rm --path '{setting}[\"{name}\"]'")
             raise BuildError(
                 f"the build argument {name} of {setting} {cause}",
                 f"{fix}. If nothing uses it: {remove}",

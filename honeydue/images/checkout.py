@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
@@ -40,7 +40,7 @@ class Checkout:
             raise OpsError(
                 f"{self.folder} is not a git checkout, so the commit {commit} is unknown",
                 "clone it there, or: "
-                + commands.pulumi(f"config set --path {self._setting} FOLDER"),
+                + suggest.pulumi(f"config set --path {self._setting} FOLDER"),
             )
         return commit[:7]  # There is no checkout, but the registry may have the images.
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Final
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.config import versions
 from honeydue.errors import NodeError
 
@@ -62,7 +62,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
         return
     raise NodeError(
         f"K3s {wanted} is {why}, which the cluster runs: upgrade one minor version at a time",
-        commands.ops(f"nodes upgrade v1.{allowed}"),
+        suggest.ops(f"nodes upgrade v1.{allowed}"),
     )
 
 

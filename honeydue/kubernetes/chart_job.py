@@ -9,7 +9,7 @@ import pulumi
 from lightkube.resources.apps_v1 import DaemonSet
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import SYSTEM
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import annotation, created, filled, metadata, name_of
@@ -59,11 +59,11 @@ def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Repor
     if unresolved := wait_until(problems, timeout, report):
         raise pulumi.RunError(
             f"Traefik's new settings were not applied: {unresolved[0]}\n"
-            f"  fix: correct honeydue/kubernetes/traefik_values.py, then: {commands.pulumi('up')}"
+            f"  fix: correct honeydue/kubernetes/traefik_values.py, then: {suggest.pulumi('up')}"
         )
     status = filled(cluster.get(DaemonSet, "traefik", SYSTEM).status)
     if (status.updatedNumberScheduled or 0) < status.desiredNumberScheduled:
-        upgrade = commands.ops("nodes upgrade")
+        upgrade = suggest.ops("nodes upgrade")
         pulumi.log.info(f"To restart Traefik with its new settings, run: {upgrade}")
 
 

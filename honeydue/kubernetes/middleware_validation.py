@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, TRAEFIK_PODS, Kubernetes
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import filled, is_terminating, is_true, name_of
@@ -84,7 +84,7 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
             cluster.request("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
         if unresolved := wait_until(problems, SECONDS, report):
             raise OpsError(
-                f"could not validate the new middlewares: {unresolved[0]}", commands.ops("status")
+                f"could not validate the new middlewares: {unresolved[0]}", suggest.ops("status")
             )
         time.sleep(0.5)  # Traefik logs the errors of one configuration in arbitrary order.
         problems()
@@ -112,7 +112,7 @@ def _ready_traefik_pods(cluster: Kubernetes) -> list[str]:
     for pod in pods:
         if "--providers.kubernetescrd" not in filled(filled(pod.spec).containers[0].args):
             what = "Traefik is running with outdated settings and cannot load middlewares"
-            raise OpsError(what, f"{commands.ops('nodes upgrade')}; then rerun the command")
+            raise OpsError(what, f"{suggest.ops('nodes upgrade')}; then rerun the command")
     return [*map(name_of, pods)]
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 import pulumi
 from lightkube.resources.core_v1 import ConfigMap
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.client import Kubernetes, Manifest, name_in
 from honeydue.clients.pulumi import state
@@ -122,7 +122,7 @@ def check_traffic(move: Move | None, actual: str | None) -> None:
     if not move and actual == "old":
         raise OpsError(
             "honeydue:move is not set, but the old cluster still serves the traffic",
-            f"git pull; if you removed that setting, restore it and run: {commands.ops('move')}",
+            f"git pull; if you removed that setting, restore it and run: {suggest.ops('move')}",
         )
     if move and actual not in (None, move.users):
         is_unfinished = move.users != move.worker
@@ -147,7 +147,7 @@ def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
 
 def command(to: str | None) -> str:
     """Return the command that moves traffic to the cluster `to`."""
-    return commands.ops("move --back" if to == "old" else "move")
+    return suggest.ops("move --back" if to == "old" else "move")
 
 
 def _outdated(actual: str, to: str | None) -> OpsError:

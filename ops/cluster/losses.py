@@ -8,7 +8,7 @@ from typing import Final
 
 from hcloud.servers import Server
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.state import Entry
@@ -85,7 +85,7 @@ def findings(stack: Stack, losses: Losses) -> Iterator[Finding]:
         cause = f"{losses}. The current backend is {stack.backend.url()}"
         fix = (
             "log in to the right backend: pulumi login\n"
-            f"       if the state is lost, read docs/rebuild.md, then: {commands.ops('rebuild')}"
+            f"       if the state is lost, read docs/rebuild.md, then: {suggest.ops('rebuild')}"
         )
         yield Finding("Pulumi's state", "empty", "", cause, fix, kind=Kind.STATE)
     elif missing := ", ".join([*losses.lost, *losses.off]):
@@ -124,5 +124,5 @@ def _require_unreachable(cluster: Cluster, lost: Sequence[str]) -> None:
                 f"the node {name} is running, but Hetzner lists no server with that name: it was "
                 "renamed, or the token is for another project",
                 "restore the server's name, or set the right token: "
-                f"{commands.pulumi('config set --secret honeydue:hcloudToken')}",
+                f"{suggest.pulumi('config set --secret honeydue:hcloudToken')}",
             )

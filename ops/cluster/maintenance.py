@@ -12,7 +12,7 @@ from typing import Final
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import SYSTEM
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import created
@@ -85,7 +85,7 @@ def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
     if plan and plan.command != command:
         raise OpsError(
             f"`ops nodes {plan.command}` started {ago(plan.began)} and has not finished",
-            f"finish it first: {commands.ops('nodes')} {plan.command}",
+            f"finish it first: {suggest.ops('nodes')} {plan.command}",
         )
 
 

@@ -12,7 +12,7 @@ from hcloud.servers import Server
 from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.kubernetes.objects import annotation, filled, label, node_of
@@ -69,7 +69,7 @@ class Maintenance:
             if self.k3s.sha256 not in new:
                 raise OpsError(
                     f"{K3S} was changed during node maintenance, and must be set back to resume",
-                    commands.pulumi(f"config set {K3S} {self.k3s}"),
+                    suggest.pulumi(f"config set {K3S} {self.k3s}"),
                 )
             self._take_out_of_service(name, permanently=True)
             with phase("leaving etcd and reinstalling the server"):
@@ -137,7 +137,7 @@ class Maintenance:
         server = self._hetzner.server(name)
         if server is None:
             raise OpsError(
-                f"the server of the node {name} was not found at Hetzner", commands.ops("status")
+                f"the server of the node {name} was not found at Hetzner", suggest.ops("status")
             )
         return server
 

@@ -23,7 +23,7 @@ from lightkube.models.core_v1 import EnvFromSource, PodSpec, SecretEnvSource
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Event, Pod, Secret
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Kubernetes, path
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import (
@@ -147,7 +147,7 @@ class OneOff:
                 if problem := diagnose_pod(pod, events):
                     what = sanitize(f"the pod cannot start: {problem.cause}: {problem.message}")
                     if problem.permanent:
-                        raise OpsError(what, commands.ops("status"))
+                        raise OpsError(what, suggest.ops("status"))
                     self._note_once(f"{what}\nPress Ctrl-C to cancel.")
             time.sleep(_POLL_SECONDS)
 

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.errors import OpsError
 from ops.command import Commands, StackOption, Yes
 from ops.terminal import confirmed
@@ -27,7 +27,7 @@ def allow_ip(stack: StackOption, address: Address = "", *, yes: Yes = False) -> 
     try:
         address = str(IPv4Address(address or firewall.own_address()))
     except ValueError:
-        raise OpsError(f"{address} is not an IPv4 address", commands.ops("allow-ip")) from None
+        raise OpsError(f"{address} is not an IPv4 address", suggest.ops("allow-ip")) from None
     if not confirmed(f"Allow {address} to reach the API server of {stack.name}?", yes=yes):
         return False
     firewall.allow(stack, address)

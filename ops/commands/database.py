@@ -15,7 +15,7 @@ import typer
 from lightkube.models.core_v1 import PodSpec
 from pydantic.alias_generators import to_camel
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
 from honeydue.config.changes import DIRECT_HOST
@@ -132,7 +132,7 @@ def restore(
     known = snapshots(stack)[BACKUP]
     chosen = next((snapshot for snapshot in known if backup in ("latest", snapshot.id)), None)
     if not chosen:
-        raise OpsError(f"there is no backup {backup}", commands.ops("database"))
+        raise OpsError(f"there is no backup {backup}", suggest.ops("database"))
     print(
         f"The restore will write about {chosen.note} to "
         f"{server or 'the current database server'}. First check in your provider's console "
@@ -171,7 +171,7 @@ def _show_how_to_switch(stack: Stack, backup: str, server: str, name: str) -> No
         )
     print("\nNothing uses the restored database yet. To switch to it:")
     for arguments in steps:
-        print(f"  {commands.pulumi(arguments)}")
+        print(f"  {suggest.pulumi(arguments)}")
     for step in ways_to_switch(stack.releases(), stack.settings.written(), backup):
         print(f"{step.purpose}:\n  {step.command}")
     if has_redis(stack.settings.services):

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.changes import IMAGES, Change
 from honeydue.config.operation import Deploy, Operation, with_skips
 from honeydue.errors import OpsError
@@ -83,7 +83,7 @@ def deploy(
         "--no-backup": no_backup,
         "--no-verify": no_verify,
     }
-    command = commands.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
+    command = suggest.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
     rerun = command + " --allow-danger" * allow_danger
     operation = with_skips(Deploy(no_backup=no_backup, no_verify=no_verify, command=rerun))
 
@@ -110,7 +110,7 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
         what = (
             "no release is recorded yet, so there is nothing to roll back to if this deploy fails"
         )
-        fix = f"record the running release: {commands.pulumi('up')}; or rerun with --no-rollback"
+        fix = f"record the running release: {suggest.pulumi('up')}; or rerun with --no-rollback"
         raise OpsError(what, fix)
 
 

@@ -18,7 +18,7 @@ from typing import Annotated, Final
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Node
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError, UnreachableError
@@ -78,7 +78,7 @@ def list_(stack: StackOption) -> None:
     ]
     print(table(("Node", "State", "K3s", "Kernel", "Pending update"), rows))
     if updates:
-        print(f"To apply the updates: {commands.ops('nodes upgrade')}")
+        print(f"To apply the updates: {suggest.ops('nodes upgrade')}")
 
 
 @app.add
@@ -167,7 +167,7 @@ def run(
     """Create or resume a maintenance plan, prompt for confirmation, and execute it."""
     if (losses := Losses.of(stack)).lost:
         what = f"{losses}. Lost servers must be recreated before any node maintenance"
-        raise OpsError(what, commands.ops("rebuild"))
+        raise OpsError(what, suggest.ops("rebuild"))
     break_cluster_lock(stack, force=break_lock)
     with acquire_lock(stack, f"nodes {command}"):
         maintenance = Maintenance(stack)
@@ -227,7 +227,7 @@ def _check_rebuilt_nodes(
                 raise OpsError(
                     f"a reinstalled node would be unable to pull {missing[0]} from the registry. "
                     "The status report shows how to fix that",
-                    commands.ops("status"),
+                    suggest.ops("status"),
                 )
         except UnreachableError as error:
             what = (

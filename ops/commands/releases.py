@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.release.history.history import Revision
 from ops.command import AsJson, Commands, StackOption
@@ -39,7 +39,7 @@ def show(
     if revisions[0].status == "pending":
         say("\npending: still running, interrupted, or stopped by a build or provider error.")
     if len(revisions) > limit:
-        say(f"\nTo list all revisions: {commands.ops('releases')} --limit {len(revisions)}")
+        say(f"\nTo list all revisions: {suggest.ops('releases')} --limit {len(revisions)}")
 
 
 def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:

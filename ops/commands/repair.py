@@ -5,7 +5,7 @@ It first reconciles the Pulumi state with the existing resources (ops/vendors/st
 
 from __future__ import annotations
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.dangers import dangers
@@ -50,7 +50,7 @@ def repair(
         if not (operation := intended(live.history, "repair")):
             with live.running(Deploy()):
                 complete_state(stack)
-            up = commands.pulumi("up")
+            up = suggest.pulumi("up")
             say(f"The Pulumi state is repaired. To resume the first deploy: {up}")
             return Outcome.DONE
         plan = live.plan(stack, with_skips(operation))
@@ -65,7 +65,7 @@ def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: b
         complete_state(stack)
         say(f"restore {plan.target}, on the stack {stack.name}", "bold")
         found = [*dangers(plan), *losses(show_preview(stack))]
-    require_consent(stack, plan, found, commands.ops("repair"), allowed=allow_danger)
+    require_consent(stack, plan, found, suggest.ops("repair"), allowed=allow_danger)
     if not confirmed("Apply these changes?", yes=yes):
         return apply.decline(dry_run=False)
     live, clock = live.read_again(stack), Clock()

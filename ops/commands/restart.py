@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import path
 from honeydue.clients.kubernetes.cluster import Cluster
@@ -42,7 +42,7 @@ def restart(
             with waiting(f"Restarting {service}") as report:
                 rollout.wait(cluster, service, report)
         except OpsError as error:
-            raise OpsError(error.what, error.fix or commands.ops("status")) from None
+            raise OpsError(error.what, error.fix or suggest.ops("status")) from None
     say(f"Restarted {service}. Its new pods are ready.", "green")
 
 
@@ -50,11 +50,11 @@ def _require_restartable(cluster: Cluster, service: str) -> None:
     specs = {name_of(one): filled(one.spec) for one in cluster.all(Deployment)}
     running = sorted(name for name, spec in specs.items() if spec.replicas)
     if service not in running:
-        fix = f"choose one of {', '.join(running)}" if running else commands.ops("status")
+        fix = f"choose one of {', '.join(running)}" if running else suggest.ops("status")
         raise OpsError(f"there is no running service {service}", fix)
     if specs[service].paused:
         what = f"{service} cannot be restarted, because its rollout is paused"
-        raise OpsError(what, commands.ops("status"))
+        raise OpsError(what, suggest.ops("status"))
     rollout.require_no_singleton_on_lost_node(cluster, service)
 
 

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.config.operation import with_skips
 from honeydue.errors import OpsError
@@ -58,7 +58,7 @@ def rollback(
 
     title = _show_plan(stack, plan, operation.revision)
     options = [release, "--code-only" * code_only, "--no-verify" * no_verify]
-    command = commands.ops(" ".join(filter(None, ["rollback", *options])))
+    command = suggest.ops(" ".join(filter(None, ["rollback", *options])))
     require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)
     _require_cloudflare_for_hosts(plan)
     if dry_run or not confirmed(f"{title}?", yes=yes):
@@ -76,7 +76,7 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     target = plan.target
     if plan.code_only and not plan.changes_images:
         what = f"the images of {target} are already running, so --code-only would change nothing"
-        whole = Step("to roll back its settings", commands.ops(f"rollback {number}"))
+        whole = Step("to roll back its settings", suggest.ops(f"rollback {number}"))
         raise OpsError(what, Advice([*code_only_steps(plan), whole], is_decision=True).render())
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")

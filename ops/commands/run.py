@@ -8,7 +8,7 @@ from typing import Annotated, cast
 import typer
 from lightkube.models.core_v1 import PodSpec
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import Manifest, name_in
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
@@ -43,7 +43,7 @@ def run(
     no traffic.
     """
     if not command and not entrypoint:
-        raise OpsError("the command is missing", commands.ops(f"run {service} -- COMMAND"))
+        raise OpsError("the command is missing", suggest.ops(f"run {service} -- COMMAND"))
     spec = pod_for(_deployed_pod_spec(stack, service), command or (), entrypoint)
     return run_once(stack.connect(), service, spec)
 
@@ -60,7 +60,7 @@ def _deployed_pod_spec(stack: Stack, service: str) -> Manifest:
     if service in specs:
         return dict(specs[service]["spec"]["template"]["spec"])
     if service in stack.settings.services:
-        raise OpsError(f"{service} has not been deployed yet", commands.ops("deploy"))
+        raise OpsError(f"{service} has not been deployed yet", suggest.ops("deploy"))
     raise OpsError(f"there is no service {service}", f"choose one of {', '.join(sorted(specs))}")
 
 

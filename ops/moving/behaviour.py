@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import httpx
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes.client import APPLY, NAMESPACE
 from honeydue.config import middlewares, services
@@ -173,7 +173,7 @@ def standby_fetcher(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
 
         if errors := wait_until(is_unmarked, urls.TIMEOUT_SECONDS):
             what = f"cannot reach the new cluster: https://{standby} returns {errors[0]}"
-            raise OpsError(what, f"{commands.pulumi('up')}; then: {commands.ops('status')}")
+            raise OpsError(what, f"{suggest.pulumi('up')}; then: {suggest.ops('status')}")
         return _reply(responses[-1])
 
     objects = dict(_copies(rules, token, zone))

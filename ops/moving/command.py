@@ -16,7 +16,7 @@ from typing import Annotated, Final
 
 import typer
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.settings import Move, Settings
@@ -138,12 +138,12 @@ class Mover:
             ]
             fix = (
                 "copy /etc/rancher/k3s/k3s.yaml from one of its managers to FILE, then: "
-                f"{commands.ops('move FILE')}"
+                f"{suggest.ops('move FILE')}"
             )
             if self.target is self._new and not self._old.identity:
                 fix += (
                     "\n       If its servers are down or deleted: "
-                    f"{commands.ops('move --old-is-lost')}"
+                    f"{suggest.ops('move --old-is-lost')}"
                 )
             raise OpsError("\n    ".join(lines), fix)
         if self.target is self._new:
@@ -224,8 +224,8 @@ class Mover:
                         *behaviour.as_lines(differences),
                     ]
                 ),
-                f"correct {self._stack.settings.file.name}, then {commands.pulumi('up')}. To "
-                f"accept some or all differences: {commands.ops('move --accept')} "
+                f"correct {self._stack.settings.file.name}, then {suggest.pulumi('up')}. To "
+                f"accept some or all differences: {suggest.ops('move --accept')} "
                 f"{','.join(difference.id for difference in differences)}",
             )
         self._replies |= replies
@@ -338,7 +338,7 @@ class Mover:
                 return
         print(
             "Your settings have other changes too. To review and apply them: "
-            f"{commands.pulumi('up')}"
+            f"{suggest.pulumi('up')}"
         )
 
     # Afterwards
@@ -376,7 +376,7 @@ class Mover:
             raise OpsError(
                 what,
                 "fix the differences, or move back to the old cluster: "
-                f"{commands.ops('move --back')}",
+                f"{suggest.ops('move --back')}",
             )
         if {*left_out.values()} & {"list", "stream"}:
             what = (

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.errors import OpsError
 from ops.moving.json_cluster import Cluster
 from ops.moving.pods import RunningContainer, pods_of
@@ -110,9 +110,9 @@ class RedisServer:
         response = self._cli("-n", number, "-x", "EVAL", text, "0", step, stdin=stdin)
         if not response.startswith((b"[", b"{")):
             fix = (
-                f"raise honeydue:redis.memory, then: {commands.pulumi('up')}"
+                f"raise honeydue:redis.memory, then: {suggest.pulumi('up')}"
                 if b"OOM" in response
-                else commands.ops("status")
+                else suggest.ops("status")
             )
             raise OpsError(f"{script}.lua failed at the step {step}: {_shortened(response)}", fix)
         return json.loads(response.decode("latin-1"), strict=False)

@@ -10,7 +10,7 @@ from typing import Final
 from pulumi.automation import errors
 from semver import VersionInfo
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.tools import install
@@ -77,10 +77,10 @@ def explain(stack: str, stderr: str) -> OpsError:
         (
             "no stack named",
             f"the backend that you are logged in to has no stack {stack}",
-            f"check the name: {commands.pulumi('stack ls')}; or switch backends: pulumi login\n"
-            f"       To create a new stack: {commands.ops('init')}\n"
+            f"check the name: {suggest.pulumi('stack ls')}; or switch backends: pulumi login\n"
+            f"       To create a new stack: {suggest.ops('init')}\n"
             "       If the state is lost (see docs/rebuild.md): "
-            + commands.pulumi(f"stack init {stack} --secrets-provider passphrase"),
+            + suggest.pulumi(f"stack init {stack} --secrets-provider passphrase"),
         ),
         (
             "load checkpoint: EOF",
@@ -95,7 +95,7 @@ def explain(stack: str, stderr: str) -> OpsError:
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
         what = f"Pulumi's backend is unreachable: {message}"
         return UnreachableError(what, "check your network, then: pulumi whoami --verbose")
-    command = commands.pulumi(f"stack --stack {stack}")
+    command = suggest.pulumi(f"stack --stack {stack}")
     return OpsError(f"Pulumi failed: {message}", f"check that Pulumi can read the stack: {command}")
 
 

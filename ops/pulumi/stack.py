@@ -19,7 +19,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.parsing import read_services
@@ -78,9 +78,9 @@ class Stack:
         name = self.full_name if self.named else ""
         return variables(
             **{
-                commands.STACK: name,
-                commands.FULL_NAME: self.full_name,
-                commands.DIRECTORY: directory,
+                suggest.STACK: name,
+                suggest.FULL_NAME: self.full_name,
+                suggest.DIRECTORY: directory,
             }
         )
 
@@ -99,9 +99,7 @@ class Stack:
     def connect(self) -> Cluster:
         """Return a Kubernetes client that authenticates with the admin certificate."""
         if "adminKubeconfig" not in self.outputs():
-            raise OpsError(
-                f"the Pulumi state of {self.name} has no cluster", commands.ops("status")
-            )
+            raise OpsError(f"the Pulumi state of {self.name} has no cluster", suggest.ops("status"))
         return _connect(self.outputs()["adminKubeconfig"])
 
     def is_reachable(self) -> bool:

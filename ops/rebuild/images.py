@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
 from dataclasses import replace
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients import registry
 from honeydue.config import versions
 from honeydue.config.images import Digests
@@ -38,7 +38,7 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
     try:
         _look_up(rebuild, reader)
     except registry.CredentialsError:
-        fix = commands.pulumi(f"config set --secret --path '{READING_TOKEN}'")
+        fix = suggest.pulumi(f"config set --secret --path '{READING_TOKEN}'")
         yield OpsError(f"{reader.server} rejects the pull token", fix)
     except registry.RegistryError as error:
         fix = "wait, or switch registries: docs/book/08-registry-and-images.md#the-registry-is-lost"
@@ -91,7 +91,7 @@ def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
                 f"commit {wanted.commit} must be built, but is not in the checkout "
                 f"{wanted.checkout}",
                 "fetch or clone it there, or use another checkout: "
-                + commands.pulumi(f"config set --path {wanted.setting} FOLDER"),
+                + suggest.pulumi(f"config set --path {wanted.setting} FOLDER"),
             )
 
 
@@ -106,7 +106,7 @@ def _check_builder(rebuild: Rebuild, reader: registry.Credentials) -> Iterator[O
     writer = replace(reader, token=settings.registry.token.get_secret_value())
     repository = f"{settings.image_prefix}-{rebuild.to_build[0]}".partition("/")[2]
     if registry.may(writer, repository, "write") is False:
-        fix = commands.pulumi(f"config set --secret --path {WRITING_TOKEN}")
+        fix = suggest.pulumi(f"config set --secret --path {WRITING_TOKEN}")
         yield OpsError(f"{need}, but {reader.server} rejects the push token", fix)
 
 

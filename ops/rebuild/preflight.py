@@ -10,7 +10,7 @@ from typing import Final
 
 from hcloud.server_types import ServerType
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.cluster import SERVER_TYPES, ZONES
@@ -152,7 +152,7 @@ def check_cluster(rebuild: Rebuild) -> None:
         if losses.off:
             return
         if not rebuild.knows_own_address:
-            allow = commands.ops("allow-ip ADDRESS")
+            allow = suggest.ops("allow-ip ADDRESS")
             fix = f"if this machine has a new address, allow it through the firewall: {allow}"
             raise OpsError(error.what, fix) from None
         raise OpsError(

@@ -17,7 +17,7 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.changes import IMAGES
@@ -329,7 +329,7 @@ def _apply(plan: Rebuild) -> None:
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")
     if plan.replaces_keys or plan.relocated:
-        say(f"Your kubeconfig is out of date. To get the new one: {commands.make('kubeconfig')}")
+        say(f"Your kubeconfig is out of date. To get the new one: {suggest.make('kubeconfig')}")
     if plan.to_order and (plan.options.server_type or plan.options.location):
         say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
 
@@ -352,9 +352,7 @@ def _require_healthy(plan: Rebuild) -> None:
     responses = smoke_test.check_urls(plan.settings.services, timeout=_TIMEOUT_SECONDS)
     say(url_table(responses))
     problems = plan.stack.connect().join_problems(plan.stack.outputs()["nodes"])
-    fix = commands.ops(
-        f"nodes replace {plan.unready[0]}" if problems and plan.unready else "status"
-    )
+    fix = suggest.ops(f"nodes replace {plan.unready[0]}" if problems and plan.unready else "status")
     problems += [f"{one.url}: {one.error}" for one in responses if one.error]
     if problems:
         raise OpsError("; ".join(problems), fix)

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
@@ -51,7 +51,7 @@ def advising(stack: Stack) -> Iterator[None]:
         cause, advice = current_advice(stack)
         # The advice for a pod that cannot start repeats the error's fix, and checks it first.
         fix = advice.render(after="" if cause and cause.kind is Kind.POD else error.fix)
-        raise OpsError(error.what, fix or commands.ops("status")) from None
+        raise OpsError(error.what, fix or suggest.ops("status")) from None
     except KeyboardInterrupt:
         say("Interrupted.")
         _, advice = current_advice(stack)
@@ -69,7 +69,7 @@ def current_advice(stack: Stack) -> tuple[Finding | None, Advice]:
     try:
         situation = Live.of(stack).situation(stack, [*_findings(stack)])
     except OpsError:  # The state is unreachable.
-        return None, Advice([Step("to find the next step", commands.ops("status"))])
+        return None, Advice([Step("to find the next step", suggest.ops("status"))])
     return next_steps(situation)
 
 

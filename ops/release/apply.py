@@ -9,7 +9,7 @@ from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config import operation
 from honeydue.diagnostics import traffic
@@ -122,7 +122,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         line += f" {history.revisions[-1].verification}."
     line += "".join(_failed_requests(stack, history, clock))
     if failing := _still_failing(stack, before, history):
-        line += f" {failing[0]} is failing. Next: {commands.ops('status')}"
+        line += f" {failing[0]} is failing. Next: {suggest.ops('status')}"
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
     say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
     return outcome

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import services
 from honeydue.config.changes import SERVICES, value
 from honeydue.errors import OpsError
@@ -36,7 +36,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 def running_commits(stack: Stack) -> dict[str, str]:
     """Return the commits of the intended release that the stack file does not have, by path."""
     if not (release := stack.releases().intended_release):
-        raise OpsError("no release is running yet", f"deploy one: {commands.pulumi('up')}")
+        raise OpsError("no release is running yet", f"deploy one: {suggest.pulumi('up')}")
     commits = commits_to_set(stack.settings.written(), release.settings)
     for path, commit in commits.items():
         say(f"{path} will be set to {commit}, as in the release that should run.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
@@ -56,7 +56,7 @@ def write_rollback(stack: Stack) -> None:
             )
         stack.settings.write({**change, changes.IMAGES: release.digests or None})
     except OpsError as error:
-        fix = commands.ops(f"rollback {history.targets[-1].number}")
+        fix = suggest.ops(f"rollback {history.targets[-1].number}")
         say(
             f"{file.name} was not written: {error.what}\n"
             f"  fix: correct that error, then update the file: {fix}",

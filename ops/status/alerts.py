@@ -12,7 +12,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import HEARTBEAT
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import created, is_terminating, name_of, namespace_of
@@ -41,7 +41,7 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             yield Fact(name, "configured")
         elif is_configured(written, path):
             yield Fact(name, "configured, but not deployed")
-            fix = commands.ops("deploy --settings-only")
+            fix = suggest.ops("deploy --settings-only")
             yield Finding(name, "not deployed", "", consequence, fix, critical=False)
         else:
             yield Fact(name, "not configured" if value(written, path) is None else "off")
@@ -61,8 +61,8 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
     yield Fact("alerts", "on, but not delivered" if undelivered else f"on, last active {ago(last)}")
     for severity in sorted(undelivered.keys() & {"urgent", "warning"}):
         cause = f"the last ping to the Healthchecks URL for {severity} alerts failed"
-        configure = commands.pulumi(f"config set --secret --path {ALERTS}.{severity}Url")
-        fix = f"{configure} && {commands.ops('deploy --settings-only')}"
+        configure = suggest.pulumi(f"config set --secret --path {ALERTS}.{severity}Url")
+        fix = f"{configure} && {suggest.ops('deploy --settings-only')}"
         yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
 
 

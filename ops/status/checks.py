@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.alerts.expiries import expiries
 from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.kubernetes.client import NAMESPACE
@@ -92,7 +92,7 @@ def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
     fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
     if address := firewall.blocked_address(snapshot.stack):
         cause = f"the firewall does not allow this machine ({address})"
-        fix = commands.ops("allow-ip")
+        fix = suggest.ops("allow-ip")
     return Finding(
         "the cluster", "no response", error.what, cause, fix, unknown=True, kind=Kind.ACCESS
     )
@@ -142,10 +142,10 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
         for path, new in change.items()
     ]
     cause = f"the next deploy will change {', '.join(paths[:5])}{' …' * (len(paths) > 5)}"
-    fix = f"to review the changes: {commands.pulumi('preview')}"
+    fix = f"to review the changes: {suggest.pulumi('preview')}"
     for revision, _ in [*missed_changes(history, file, Origin.of(stack.folder))][:1]:
         cause += f", and revert revision {revision.number} by {revision.user}"
-        fix = commands.git_pull()
+        fix = suggest.git_pull()
     yield Finding(stack.settings.file.name, "differs from production", "", cause, fix, False)
 
 
@@ -200,7 +200,7 @@ def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
     if plan and not _is_in_maintenance(snapshot):
         cause = f"it started {ago(plan.began)} and has not finished"
-        fix = commands.ops(f"nodes {plan.command}")
+        fix = suggest.ops(f"nodes {plan.command}")
         yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix, kind=Kind.NODE)
 
 
@@ -212,11 +212,11 @@ def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
             continue
         if node.problem and not lost:
             cause = "could not check with Hetzner whether its server exists"
-            fix = f"to take it out of DNS: {commands.ops('rebuild')}"
+            fix = f"to take it out of DNS: {suggest.ops('rebuild')}"
             yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
         elif node.problem and lost and node.name not in (*lost.lost, *lost.off):
             cause = "its server is running, but K3s is not working on it"
-            fix = commands.ops(f"nodes replace {node.name}")
+            fix = suggest.ops(f"nodes replace {node.name}")
             yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
@@ -300,7 +300,7 @@ def _failing_service(
         yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
     for outcome in ("slow", "refused"):
         if most_are(outcome, own):  # Only a warning, because a scanner can cause this.
-            fix = f"to see them: {commands.ops('logs traefik')}"
+            fix = f"to see them: {suggest.ops('logs traefik')}"
             yield Finding(name, f"most requests are {outcome}", "", cause, fix, critical=False)
 
 
@@ -329,7 +329,7 @@ def _drifted(drift: Drift) -> Finding:
     elif drift.is_manual:
         cause += ". This was a manual change, which the suggested fix will revert"
         if drift.adoption:
-            deploy = commands.ops("deploy --settings-only")
+            deploy = suggest.ops("deploy --settings-only")
             cause += f"; to keep it and apply the stack file, run `{drift.adoption} && {deploy}`"
     return Finding(drift.name, _symptom(drift), "", cause, "", not is_harmless, kind=Kind.DRIFT)
 
@@ -384,7 +384,7 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     for image in missing:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "this image is no longer in the registry, so new nodes cannot pull it"
-        yield Finding(name, "image is missing", "", cause, commands.ops("rebuild"), critical=False)
+        yield Finding(name, "image is missing", "", cause, suggest.ops("rebuild"), critical=False)
 
 
 def _warnings_and_expiries(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -396,7 +396,7 @@ def _warnings_and_expiries(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         for name, text in snapshot.stack.outputs().items()
         if name.startswith("kubeconfig-")
     }
-    dates = [*expiries(snapshot.history.config, kubeconfigs, commands.Shell.current())]
+    dates = [*expiries(snapshot.history.config, kubeconfigs, suggest.Shell.current())]
     dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
     return map(
         Finding.of, [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]
@@ -416,7 +416,7 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
                 f"{old} nodes still need a Traefik restart. The other nodes will serve traffic "
                 "during each restart"
             )
-            fix = commands.ops("nodes upgrade")
+            fix = suggest.ops("nodes upgrade")
             yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from lightkube.resources.core_v1 import Pod, Service
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster, Node
@@ -47,7 +47,7 @@ def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
         yield from _node(node, json.loads(summary or "{}"))
     if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB, the cluster will reject all changes"
-        fix = commands.ops("nodes restart")
+        fix = suggest.ops("nodes restart")
         yield from _warning("etcd", float(size[1]), ETCD, cause, fix, threshold=0.5)
 
 
@@ -56,7 +56,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     if size := node.get("fs", {}).get("capacityBytes"):
         free = node["fs"]["availableBytes"]
         cause = "when it is full, Kubernetes will delete images and evict pods from the node"
-        fix = commands.ops(f"nodes replace {name}")
+        fix = suggest.ops(f"nodes replace {name}")
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(node)
     cause = "when it is full, Kubernetes will evict pods from the node"
@@ -78,7 +78,7 @@ def redis(cluster: Cluster, objects: Objects) -> Iterator[Finding]:
         else:
             cause = "it did not respond to INFO"
             yield Finding(
-                "Redis", "not checked", "", cause, commands.ops("logs redis"), unknown=True
+                "Redis", "not checked", "", cause, suggest.ops("logs redis"), unknown=True
             )
 
 

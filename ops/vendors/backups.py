@@ -14,7 +14,7 @@ from typing import Any, Final
 import httpx
 from lightkube.resources.batch_v1 import CronJob
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application.database_jobs import restic_variables
 from honeydue.application.database_runs import BOOK
 from honeydue.clients.kubernetes.log_lines import sanitize
@@ -141,7 +141,7 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
         last = by_path[kind][0].at if by_path[kind] else None
         line.append(f"{title} {ago(last)}" if last else f"no {title} yet")
         if datetime.now(UTC) - (last or since) > limit:
-            fix = commands.ops(f"database {action}")
+            fix = suggest.ops(f"database {action}")
             findings.append(Finding(f"the database's {title}", "late", "", line[-1], fix))
     return ", ".join(line), [*findings, *_losses(by_path, since)]
 
@@ -161,7 +161,7 @@ def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) ->
         fix = f"restore the bucket's deleted files: {BOOK}#deleted-backups"
         yield Finding("the database's backups", "missing", "", cause, fix)
     if by_path[TEST] and (lost := by_path[TEST][0].note):
-        verify = commands.ops("database verify")
+        verify = suggest.ops("database verify")
         fix = f"restore a backup: {BOOK}; if you deleted the rows on purpose: {verify}"
         cause = "the latest restore test found fewer rows than the test before it"
         yield Finding("the database", "lost rows", lost, cause, fix)

@@ -12,7 +12,7 @@ from typing import Final
 import httpx
 from hcloud.firewalls import Firewall, FirewallRule
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.changes import value
@@ -35,7 +35,7 @@ def own_address() -> str:
         (address,) = re.findall(r"(?m)^ip=([\d.]+)$", trace)
         return str(ip_address(address))
     what = "Cloudflare did not report this machine's public address"
-    fix = f"look it up at https://ifconfig.me/ip, then: {commands.ops('allow-ip ADDRESS')}"
+    fix = f"look it up at https://ifconfig.me/ip, then: {suggest.ops('allow-ip ADDRESS')}"
     raise UnreachableError(what, fix)
 
 

@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 
 import httpx
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.https import HEADERS
 from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
@@ -62,7 +62,7 @@ def verify(k3s: K3s) -> None:
     """
     if k3s != (official := published(k3s.version)):
         what = f"the checksum in honeydue:k3s does not match the published one for {k3s.version}"
-        raise OpsError(what, commands.pulumi(f"config set --plaintext honeydue:k3s {official}"))
+        raise OpsError(what, suggest.pulumi(f"config set --plaintext honeydue:k3s {official}"))
 
 
 def published(version: str) -> K3s:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import operation, overrides
 from honeydue.config.overrides import OVERRIDES
@@ -48,9 +48,9 @@ _REHEARSAL: Final = {
 }
 _INTERNAL: Final = {
     **{name: text for name, text in _MODES.items() if name not in _FLAGS},
-    commands.STACK: "The stack that suggested commands must specify.",
-    commands.FULL_NAME: "The stack's name with its organization, for suggested commands.",
-    commands.DIRECTORY: "The project directory that suggested commands must specify.",
+    suggest.STACK: "The stack that suggested commands must specify.",
+    suggest.FULL_NAME: "The stack's name with its organization, for suggested commands.",
+    suggest.DIRECTORY: "The project directory that suggested commands must specify.",
     build.READER: "The read-only registry credentials, passed to an image build.",
     f"{build.SECRET}NAME": "The value of the build secret NAME, passed to an image build.",
     overrides.REHEARSAL_BACKEND: docstrings(overrides)["REHEARSAL_BACKEND"],

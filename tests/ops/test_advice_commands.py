@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.errors import OpsError
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
@@ -14,17 +14,17 @@ from ops.pulumi.stack import Stack
 
 def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Path) -> None:
     with Stack("prod", tmp_path / "a b").in_advice():
-        assert commands.pulumi("config set x y") == f"pulumi -C '{tmp_path}/a b' config set x y"
-        assert commands.make("kubeconfig") == f"make -C '{tmp_path}/a b' kubeconfig"
-        assert commands.git_pull() == f"git -C '{tmp_path}/a b' pull --autostash"
-        assert commands.ops("status") == "ops status"
+        assert suggest.pulumi("config set x y") == f"pulumi -C '{tmp_path}/a b' config set x y"
+        assert suggest.make("kubeconfig") == f"make -C '{tmp_path}/a b' kubeconfig"
+        assert suggest.git_pull() == f"git -C '{tmp_path}/a b' pull --autostash"
+        assert suggest.ops("status") == "ops status"
 
 
 def test_commands_specify_the_stack_if_the_operator_did() -> None:
     with Stack("staging", Path.cwd(), named=True).in_advice():
-        assert commands.ops("status") == "PULUMI_STACK=staging ops status"
-        assert commands.pulumi("up") == "PULUMI_STACK=staging pulumi up"
-    assert commands.pulumi("up") == "pulumi up"
+        assert suggest.ops("status") == "PULUMI_STACK=staging ops status"
+        assert suggest.pulumi("up") == "PULUMI_STACK=staging pulumi up"
+    assert suggest.pulumi("up") == "pulumi up"
 
 
 @pytest.mark.parametrize("fix", ["", "ops rollback\n       or rerun the deploy to resume it"])

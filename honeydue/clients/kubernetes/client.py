@@ -26,7 +26,7 @@ from lightkube.core.resource import NamespacedResource, Resource, api_info
 from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.failover import Failover, cause_of, message_in, tls_context
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.local.waiting import waiting_for
@@ -199,12 +199,12 @@ class Kubernetes:
                 if not response.is_success:
                     response.read()
                     failure = UnreachableError if response.status_code >= 429 else OpsError
-                    raise failure(_message(_to_response(response)), commands.ops("status"))
+                    raise failure(_message(_to_response(response)), suggest.ops("status"))
                 yield from _split_lines(response.iter_bytes())
         except httpx2.TransportError as error:
             if name == self.current_manager:
                 self._failover.prefer_another()
-            raise UnreachableError(f"{name}: {cause_of(error)}", commands.ops("status")) from None
+            raise UnreachableError(f"{name}: {cause_of(error)}", suggest.ops("status")) from None
 
     def text(self, api_path: str) -> str:
         """Return the response body for an API path, or "" on error."""
@@ -219,7 +219,7 @@ class Kubernetes:
         if response.ok or response.status in also_ok:
             return response
         if not response.status:
-            raise UnreachableError(response.text, commands.ops("status"))
+            raise UnreachableError(response.text, suggest.ops("status"))
         raise _refusal(method, api_path, response)
 
     def try_request(
@@ -276,7 +276,7 @@ def _translating_api_errors() -> Iterator[None]:
 
 def _refusal(method: str, api_path: str, response: Response) -> RefusedError:
     what = f"the cluster rejected {method} {api_path}: {_message(response)}"
-    return RefusedError(what, commands.ops("status"), str(response.status))
+    return RefusedError(what, suggest.ops("status"), str(response.status))
 
 
 def _message(response: Response) -> str:

@@ -23,7 +23,7 @@ from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet, Deployment
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import (
     ALL_NAMESPACES,
     HANDS_OVER,
@@ -344,7 +344,7 @@ def _wait(
     what: str, remaining: Callable[[], Sequence[str]], timeout: float, report: Report
 ) -> None:
     if problems := wait_until(remaining, timeout, report):
-        raise NodeError(f"{what}: {', '.join(problems)}", commands.ops("status"))
+        raise NodeError(f"{what}: {', '.join(problems)}", suggest.ops("status"))
 
 
 def _path(pod: Pod) -> str:

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 
 import httpx2
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.errors import UnreachableError
 from honeydue.local.waiting import waiting_for
 
@@ -43,7 +43,7 @@ class Failover(httpx2.BaseTransport):
                 return response
             problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
         what = f"no API server is reachable ({'; '.join(problems)})"
-        raise UnreachableError(what, commands.ops("status"))
+        raise UnreachableError(what, suggest.ops("status"))
 
     def prefer_another(self) -> None:
         """Try a different API server first for future requests."""

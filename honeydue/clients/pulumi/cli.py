@@ -9,7 +9,7 @@ from pathlib import Path
 import pulumi
 from semver import VersionInfo
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import versions
 
 
@@ -26,8 +26,8 @@ def warn_of_a_newer_cli() -> None:
     except Exception as error:  # The SDK raises a plain Exception.
         if "does not satisfy" not in str(error):
             return
-        activate = shlex.quote(str(Path(commands.Shell.current().directory, ".venv/bin/activate")))
+        activate = shlex.quote(str(Path(suggest.Shell.current().directory, ".venv/bin/activate")))
         pulumi.log.warn(
             f"Your Pulumi CLI is newer than {newest}, which this project uses, so errors may "
-            f"include a traceback. To use {newest}: {commands.make('setup')} && source {activate}"
+            f"include a traceback. To use {newest}: {suggest.make('setup')} && source {activate}"
         )

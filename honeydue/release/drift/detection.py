@@ -21,7 +21,7 @@ from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes.client import (
     APPLY,
@@ -111,7 +111,7 @@ class Drift:
     def adoption(self) -> str:
         """The `pulumi config set` command for `setting`, or ""."""
         return " && ".join(
-            commands.pulumi(f"config set --path {key} {str(value).lower()}")
+            suggest.pulumi(f"config set --path {key} {str(value).lower()}")
             for key, value in self.setting.items()
         )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import changes, sides
 from honeydue.config.alerts import is_configured
 from honeydue.config.base import as_text
@@ -61,7 +61,7 @@ def _failed_updates(plan: Plan) -> Iterator[Danger]:
 
 def reverting_the_update() -> Step:
     purpose = "if the update of this repository is the cause, revert it with git, then"
-    return Step(purpose, commands.ops("deploy --settings-only"))
+    return Step(purpose, suggest.ops("deploy --settings-only"))
 
 
 def _stale_file(plan: Plan) -> Iterator[Danger]:
@@ -72,7 +72,7 @@ def _stale_file(plan: Plan) -> Iterator[Danger]:
         yield Danger(
             f"{', '.join(names)} will be reverted, although {revision.user} has applied a change "
             f"in revision {revision.number}",
-            Step("to get those changes, run this, then rerun the command", commands.git_pull()),
+            Step("to get those changes, run this, then rerun the command", suggest.git_pull()),
         )
 
 
@@ -122,7 +122,7 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
     assert intended
     alternative = None
     if not plan.target and rolled_back.isdisjoint(intended.commits.values()):
-        alternative = Step("to deploy only the settings", commands.ops("deploy --settings-only"))
+        alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
     for name, commit in plan.release.commits.items():
         if commit in rolled_back:
             yield Danger(

@@ -19,7 +19,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import takewhile
 from typing import Final
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import changes
 from honeydue.config.changes import SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
@@ -136,13 +136,13 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         return _service(situation, finding)
     advice = _recovery(situation)
     if finding.kind is Kind.ROUTE:  # Only a repair can tell whether Cloudflare has drifted.
-        otherwise = Step("if that changes nothing, look at Traefik", commands.ops("logs traefik"))
+        otherwise = Step("if that changes nothing, look at Traefik", suggest.ops("logs traefik"))
         return replace(advice, steps=[*advice.steps, otherwise])
     return advice
 
 
 def _rebuild(situation: Situation) -> Advice:
-    command = commands.ops("rebuild")
+    command = suggest.ops("rebuild")
     history = situation.history
     if not (history.intended and (intended := restore.intended(history, "rebuild"))):
         return Advice([Step("to create the missing servers", command)])
@@ -157,7 +157,7 @@ def _rebuild(situation: Situation) -> Advice:
 def _service(situation: Situation, finding: Finding) -> Advice:
     """Advise on a failing service."""
     history = situation.history
-    own = Step(f"to fix {finding.about}", finding.fix or commands.ops(f"logs {finding.service}"))
+    own = Step(f"to fix {finding.about}", finding.fix or suggest.ops(f"logs {finding.service}"))
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
     if history.attempts and finding.change is None:  # Otherwise the fix is a deploy.
         recovery = _recovery(situation)  # It may need no decision once the service works.
@@ -165,7 +165,7 @@ def _service(situation: Situation, finding: Finding) -> Advice:
         return replace(advice, steps=[*advice.steps, *others])
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
         rollback = Restore(action="rollback", revision=previous.number)
-        return _restore(situation, rollback, f"to return to {previous}", commands.ops("rollback"))
+        return _restore(situation, rollback, f"to return to {previous}", suggest.ops("rollback"))
     return advice
 
 
@@ -226,7 +226,7 @@ def _recovery(situation: Situation) -> Advice:
     if failed := _failed_restore(history):
         return Advice([*_options(situation, failed)], is_decision=True)
     purpose = f"to restore {history.revision(intended.revision)}"
-    advice = _restore(situation, intended, purpose, commands.ops(action))
+    advice = _restore(situation, intended, purpose, suggest.ops(action))
     return replace(advice, steps=[*advice.steps, *_besides_a_restore(history)])
 
 
@@ -235,16 +235,16 @@ def _besides_a_restore(history: History) -> Iterator[Step]:
         if not last.rollback_to and last.cause != "release":
             yield Step(f"or rerun the {last.action} to resume it")
     if sum(bool(one.rollback_to) for one in history.attempts) > 1:
-        yield Step("if it keeps failing, roll back to another revision", commands.ops("releases"))
+        yield Step("if it keeps failing, roll back to another revision", suggest.ops("releases"))
 
 
 def _first_deploy(history: History) -> Advice:
-    up = commands.pulumi("up")
+    up = suggest.pulumi("up")
     if history.failures:
-        deploy = commands.ops("deploy --no-rollback")
+        deploy = suggest.ops("deploy --no-rollback")
         code = Step("to fix the code, commit the fix or check out a good commit, then", deploy)
         return Advice([code, Step("to fix a setting, correct it, then", up)], is_decision=True)
-    return Advice([Step("to resume the first deploy", f"{commands.ops('repair')} && {up}")])
+    return Advice([Step("to resume the first deploy", f"{suggest.ops('repair')} && {up}")])
 
 
 def _restore(situation: Situation, operation: Restore, purpose: str, command: str) -> Advice:
@@ -298,7 +298,7 @@ def safer_steps(
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
     """Offer a deploy that keeps a manual scaling or pause, because a restore ignores the file."""
     for drift in (one for one in plan.reverted_changes if one.adoption):
-        command = f"{drift.adoption} && {commands.ops('deploy --settings-only')}"
+        command = f"{drift.adoption} && {suggest.ops('deploy --settings-only')}"
         step = Step(f"to keep {drift.name} {drift.kept_state}", command)
         yield from _deploying(situation, step, {**drift.setting}).steps
 
@@ -313,13 +313,13 @@ def code_only_steps(plan: Plan) -> Iterator[Step]:
     if not target:
         if not history.release_of(live).is_like(plan.release):
             purpose = "to fix forward, correct the faulty setting in the stack file, then"
-            yield Step(purpose, commands.ops("deploy --settings-only"))
+            yield Step(purpose, suggest.ops("deploy --settings-only"))
         return
     operation = Restore(action="rollback", revision=target.number, settings_from=live.number)
     with suppress(OpsError):  # Those images and settings are incompatible.
         other = restore.plan(plan.settings.stack, history, operation, {})
         purpose = f"to restore only the images of {target}"
-        command = commands.ops(f"rollback {target.number} --code-only")
+        command = suggest.ops(f"rollback {target.number} --code-only")
         yield _with_consent(replace(other, drifts=plan.drifts), purpose, command)
 
 
@@ -352,9 +352,9 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     migrations = restore.later_schema_changes(history, target.number, target.database)
     if failed.rerendered:
         yield reverting_the_update()
-    yield Step("to fix the code, commit the fix, then", commands.ops("deploy"))
+    yield Step("to fix the code, commit the fix, then", suggest.ops("deploy"))
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
-        yield Step("to fix a setting, correct it, then", commands.ops("deploy --settings-only"))
+        yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
     others = [intended, *([] if migrations else restore.earlier(history, target))]
     for other in [one for one in others if one.release not in history.failures][:1]:
         yield from _rollback(situation, other, f"to return to {other}")
@@ -365,7 +365,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
 
 def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[Step]:
     operation = Restore(action="rollback", revision=target.number)
-    return _option(situation, operation, purpose, commands.ops(f"rollback {target.number}"))
+    return _option(situation, operation, purpose, suggest.ops(f"rollback {target.number}"))
 
 
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
@@ -379,7 +379,7 @@ def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
         change[f"{SERVICES}.{one.failed_service}.replicas"] = 0
         edited = replace(situation, file=changes.applied(file, change))
         if plan := _plan_of_the_file(edited, release):
-            deploy = commands.ops(f"deploy {one.commit or '--settings-only'}")
+            deploy = suggest.ops(f"deploy {one.commit or '--settings-only'}")
             change.pop(changes.RELEASE, None)
             purpose = f"to run {one}, which migrated the database, without its {one.failed_service}"
             line = " && ".join([*restore.config_commands(change), deploy])
@@ -404,7 +404,7 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
             purpose = f"to restore the backup before {one}, and lose all writes since {time} UTC"
             name = shlex.quote(f"{one.database.partition('/')[2]}_before_{one.number}")
             command = f"database restore {one.backup} {name}"
-        yield Step(purpose, commands.ops(command))
+        yield Step(purpose, suggest.ops(command))
 
 
 def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step]:
@@ -412,13 +412,13 @@ def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step
 
     A backup that preceded a deploy has the schema of the release before it.
     """
-    deploy = commands.ops("deploy --settings-only --allow-danger")
+    deploy = suggest.ops("deploy --settings-only --allow-danger")
     taken_by = next((one.number for one in history.revisions if one.backup == backup), 0)
     for before in [one for one in history.targets if one.number < taken_by][-1:]:
         intended = history.intended_release
         code = restore.code_to_set(file, history.release_of(before).settings)
         if code or (intended and intended.images != before.images):
-            line = " && ".join([*restore.config_commands(code), commands.pulumi("up")])
+            line = " && ".join([*restore.config_commands(code), suggest.pulumi("up")])
             yield Step(f"Then deploy the code of {before}, which ran on that data", line)
             yield Step("Or keep the running commits, and run their migrations on it", deploy)
             return

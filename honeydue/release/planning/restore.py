@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.config import changes, sides
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
@@ -38,10 +38,10 @@ def choose_rollback(
     """
     if not (operation := intended(history, "rollback")):
         what = "there is nothing to roll back to: no deploy has succeeded"
-        raise OpsError(what, commands.ops("status"))
+        raise OpsError(what, suggest.ops("status"))
     if not wanted and any(one.action == "rollback" for one in history.failures.values()):
         what = "the release of your last rollback is unable to run, so specify a revision"
-        raise OpsError(what, f"to see your options: {commands.ops('status')}")
+        raise OpsError(what, f"to see your options: {suggest.ops('status')}")
     if wanted or not _has_work_to_undo(history):
         target = _find(history, wanted) if wanted else _previous(history)
         operation = Restore(action="rollback", revision=target.number)
@@ -79,7 +79,7 @@ def _previous(history: History) -> Revision:
     raise OpsError(
         "no earlier release to roll back to: every older one is the same as "
         f"{history.deployed}, has failed, or was rolled back",
-        commands.ops("releases"),
+        suggest.ops("releases"),
     )
 
 
@@ -89,7 +89,7 @@ def _find(history: History, wanted: str) -> Revision:
         if wanted == str(revision.number) or wanted[:7] in commits:
             return revision
     raise OpsError(
-        f"{wanted} is not one of the last {KEPT} successful releases", commands.ops("releases")
+        f"{wanted} is not one of the last {KEPT} successful releases", suggest.ops("releases")
     )
 
 
@@ -109,13 +109,13 @@ def plan(stack: str, history: History, operation: Restore, file: Config) -> Plan
         other_way = "without" if operation.settings_from else "with"
         raise OpsError(
             f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
-            f"try {other_way} --code-only, or choose another revision: {commands.ops('releases')}",
+            f"try {other_way} --code-only, or choose another revision: {suggest.ops('releases')}",
         ) from None
     result = Plan(history, settings, operation)
     is_whole_rollback = operation.is_rollback and not operation.settings_from
     if is_whole_rollback and result.release.hosts != history.release_of(target).hosts:
         what = f"{target} used another DNS zone, and a rollback does not change infrastructure"
-        deploy = commands.ops("deploy --settings-only")
+        deploy = suggest.ops("deploy --settings-only")
         raise OpsError(what, f"restore the old honeydue:dns settings, then: {deploy}")
     return result
 
@@ -157,7 +157,7 @@ def config_commands(change: Change) -> Iterator[str]:
         # Without a type, Pulumi would store a commit such as 1234567 as a number.
         options = "--type string --path " if isinstance(new, str) else "--path "
         options = "" if path == RELEASE else options
-        yield commands.pulumi(f"config set {options}{path} {shlex.quote(str(new))}")
+        yield suggest.pulumi(f"config set {options}{path} {shlex.quote(str(new))}")
 
 
 def later_schema_changes(history: History, target: int, database: str) -> list[Revision]:

@@ -13,7 +13,7 @@ import pulumi
 import yaml
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster
@@ -122,9 +122,9 @@ def _name_the_stack_in_advice(stack: str) -> None:
     """
     organization = pulumi.get_organization()
     if organization and organization != stacks.DIY_ORGANIZATION:
-        os.environ.setdefault(commands.FULL_NAME, f"{organization}/{stack}")
+        os.environ.setdefault(suggest.FULL_NAME, f"{organization}/{stack}")
     if stack != stacks.short_name(os.environ.get("PULUMI_STACK", stacks.PRODUCTION)):
-        os.environ.setdefault(commands.STACK, commands.full_name(stack))
+        os.environ.setdefault(suggest.STACK, suggest.full_name(stack))
 
 
 def _read_history() -> History:
@@ -190,7 +190,7 @@ def announce(plan: Plan) -> None:
         condition = "" if is_frozen else ", unless your settings also change that object"
         pulumi.log.warn(
             f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
-            f"To revert it: {commands.ops('repair')}"
+            f"To revert it: {suggest.ops('repair')}"
         )
 
 
@@ -213,7 +213,7 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
         if head and head not in plan.history.rolled_back_commits:
             option = "--path " if service.repository else ""
             command = (
-                f"pulumi config set -s {commands.full_name(plan.settings.stack)} "
+                f"pulumi config set -s {suggest.full_name(plan.settings.stack)} "
                 f"{option}{checkout.commit_setting}"
             )
             lines.append(("checkout", f"{checkout.folder} is {checkout.compare(commit, head)}"))
@@ -238,8 +238,8 @@ def inspect_cluster(expected: detection.Expected) -> Inspection:
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the Pulumi state: {error.what}\n"
-            f"  fix: if this machine has a new IP address: {commands.ops('allow-ip')}; otherwise: "
-            f"{commands.ops('status')}"
+            f"  fix: if this machine has a new IP address: {suggest.ops('allow-ip')}; otherwise: "
+            f"{suggest.ops('status')}"
         )
         return Inspection(is_complete=False)
 
@@ -267,6 +267,6 @@ def _respect_lock(cluster: Cluster) -> None:
         return
     what = f"another command is changing production: {holder}"
     if not pulumi.runtime.is_dry_run():
-        command = f"{operation.IGNORE_LOCK}=1 {commands.pulumi('up')}"
+        command = f"{operation.IGNORE_LOCK}=1 {suggest.pulumi('up')}"
         raise OpsError(what, f"wait for it to finish; if it was killed: {command}")
     pulumi.log.warn(what)

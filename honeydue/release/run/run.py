@@ -20,7 +20,7 @@ from typing import Final
 import pulumi
 from lightkube.resources.networking_v1 import Ingress
 
-from honeydue import commands
+from honeydue import suggest
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.application.rollout import After, Done
@@ -208,11 +208,11 @@ class ReleaseRun:
         except OpsError as error:
             raise PlatformError(
                 f"no service was changed, because the backup failed: {error.what}",
-                f"{error.fix or commands.ops('status')}\n"
+                f"{error.fix or suggest.ops('status')}\n"
                 "       The backup lets you restore data that this release damages. "
                 "Without a backup: "
-                f"{operation.NO_BACKUP}=1 {commands.pulumi('up')}; "
-                f"or: {commands.ops('deploy --no-backup')}",
+                f"{operation.NO_BACKUP}=1 {suggest.pulumi('up')}; "
+                f"or: {suggest.ops('deploy --no-backup')}",
             ) from None
 
     # Migration
@@ -405,7 +405,7 @@ class ReleaseRun:
         history, settings = self._recorder.history, plan.settings
         situation = Situation(settings.stack, history, (), drifts, settings.config, plan.origin)
         _, advice = next_steps(situation)
-        return OpsError(what, advice.render(after=fix) or commands.ops("status"))
+        return OpsError(what, advice.render(after=fix) or suggest.ops("status"))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan

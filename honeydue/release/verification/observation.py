@@ -20,7 +20,7 @@ from lightkube.models.core_v1 import PodSpec
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import commands, health
+from honeydue import health, suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import (
@@ -138,12 +138,12 @@ class Verification:
         """The line of an error that says how to deploy a release whose requests look worse."""
         wanted = self._plan.operation
         if not isinstance(wanted, Deploy):
-            command = commands.ops(f"rollback {wanted.revision} --no-verify")
+            command = suggest.ops(f"rollback {wanted.revision} --no-verify")
             command += " --code-only" * self._plan.code_only
         elif wanted.command:
             command = f"{wanted.command} --no-verify"
         else:
-            command = f"{operation.NO_VERIFY}=1 {commands.pulumi('up')}"
+            command = f"{operation.NO_VERIFY}=1 {suggest.pulumi('up')}"
         return f"\n  If you expect this, give all users the release unverified: {command}"
 
     # During the rollouts
@@ -328,7 +328,7 @@ class Verification:
         if users_get_errors(requests):
             what = (
                 f"{name} had {describe(requests)}. The old code fails too, or the failures have "
-                f"stopped, so the release is kept. To check it: {commands.ops('status')}"
+                f"stopped, so the release is kept. To check it: {suggest.ops('status')}"
             )
             paths = evidence.describe_endpoints(self._cluster, requests)
             pulumi.log.warn("\n  ".join([what, *paths]))

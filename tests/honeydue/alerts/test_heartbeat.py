@@ -19,10 +19,10 @@ from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.alerts.monitor import Alert, Config, Monitor
-from honeydue.commands import Shell
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health import Problem
 from honeydue.k3s.kubeconfig import kubeconfig
+from honeydue.suggest import Shell
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed

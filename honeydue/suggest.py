@@ -1,7 +1,7 @@
 """Builds the shell commands that error messages suggest, so that they work when pasted.
 
-    commands.ops("rollback")    PULUMI_STACK=staging ops rollback
-    commands.pulumi("up")       PULUMI_STACK=staging pulumi -C /home/anna/infra up
+    suggest.ops("rollback")    PULUMI_STACK=staging ops rollback
+    suggest.pulumi("up")       PULUMI_STACK=staging pulumi -C /home/anna/infra up
 
 The stack and the directory are added only if the operator's shell would use other ones. They are
 known only once a command runs, so never call these functions at import time.
