@@ -11,7 +11,15 @@ from typing import Any, Final, TypeVar
 
 from pydantic import ValidationError
 
-from honeydue.config import checks, preset, service_parsing, services, sides, stacks, validators
+from honeydue.config import (
+    checks,
+    preset,
+    release_settings,
+    service_parsing,
+    services,
+    stacks,
+    validators,
+)
 from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
 from honeydue.config.database import DatabaseSettings
 from honeydue.config.dns import DnsSettings
@@ -201,7 +209,7 @@ def _plaintext_required(place: Place) -> Iterator[Error]:
     if place[0] in ("environment", "services"):
         cause = "is encrypted, but pods will get it in plaintext; move secrets to honeydue:secrets"
         yield place, cause, REMOVE
-    elif sides.is_release_setting(f"honeydue:{'.'.join(names_in(place))}"):
+    elif release_settings.is_release_setting(f"honeydue:{'.'.join(names_in(place))}"):
         yield place, "must not be encrypted: a rollback would write it back in plaintext", ""
 
 

@@ -15,7 +15,7 @@ from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import next_steps
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack

@@ -12,7 +12,7 @@ from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
 from ops.cluster import old_cluster
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance

@@ -17,7 +17,7 @@ from honeydue.release.planning.next_steps import code_only_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import choose_rollback
 from honeydue.release.planning.summary import render, summarize
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply

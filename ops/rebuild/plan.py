@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final
 
-from honeydue.config import changes, sides
+from honeydue.config import changes, release_settings
 from honeydue.config.images import Digests
 from honeydue.config.operation import Operation, Restore
 from honeydue.config.settings import Settings
@@ -17,7 +17,7 @@ from honeydue.release.history.history import History
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Label, Line, describe_changes, summarize
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
 from ops.terminal import paint
@@ -198,7 +198,7 @@ def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     omitted = (Label.RELEASE, Label.EGRESS, Label.VERIFY)
     yield from (line for line in summarize(plan) if line[0] not in omitted)
     with suppress(OpsError):
-        written = sides.release_of(rebuild.stack.settings.decrypted())
+        written = release_settings.release_of(rebuild.stack.settings.decrypted())
         restored = plan.release.settings
         if edits := changes.difference(restored, written):
             yield (

@@ -31,7 +31,7 @@ from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import render
 from honeydue.release.verification import smoke_test
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
 from ops.pulumi.failures import UpdateError

@@ -16,7 +16,7 @@ from honeydue.release.planning.dangers import Danger
 from honeydue.release.planning.next_steps import next_steps, safer_steps
 from honeydue.release.planning.plan import Plan
 from ops.cluster import losses
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 

@@ -18,7 +18,7 @@ from honeydue.health import requests
 from honeydue.images import build
 from honeydue.release.history.history import History
 from honeydue.release.verification import smoke_test
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from honeydue import suggest
-from honeydue.config import changes, sides
+from honeydue.config import changes, release_settings
 from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
 from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import with_admin_emails
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.pulumi.stack import Stack
 from ops.release.apply import run_up
 from ops.terminal import Clock, say
@@ -46,7 +46,7 @@ def write_rollback(stack: Stack) -> None:
     try:
         written = stack.settings.decrypted()
         wanted = with_admin_emails(
-            sides.with_release(written, release.settings), release.admin_emails
+            release_settings.with_release(written, release.settings), release.admin_emails
         )
         if change := changes.difference(written, wanted):
             copy = save_file(file.name, file.read_text())

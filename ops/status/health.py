@@ -25,7 +25,7 @@ from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revision
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic

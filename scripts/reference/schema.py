@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 from pydantic import BeforeValidator, SecretStr
 
-from honeydue.config import preset, sides
+from honeydue.config import preset, release_settings
 from honeydue.config.base import MAY_BE_OFF, Matches
 from honeydue.config.changes import ENVIRONMENT, SECRETS
 from honeydue.config.services import Middleware, MountedFile, PreDeploy, Text, Words
@@ -98,7 +98,7 @@ def _value(annotation: Any, path: str) -> Schema:
         return _collection(kind, path) | _constraints(metadata)
     scalar = _scalar(kind, metadata) | _constraints(metadata)
     # Infrastructure settings may be encrypted too: see `parsing.encryption_errors`.
-    return scalar if sides.is_release_setting(path) else _any_of(scalar, _ENCRYPTED)
+    return scalar if release_settings.is_release_setting(path) else _any_of(scalar, _ENCRYPTED)
 
 
 def _collection(kind: Any, path: str) -> Schema:

@@ -11,7 +11,7 @@ from functools import cache
 from hashlib import sha256
 from typing import Any, Final, Literal
 
-from honeydue.config import changes, sides
+from honeydue.config import changes, release_settings
 from honeydue.config.changes import Config
 from honeydue.config.operation import Deploy, RestoreAction
 from honeydue.config.parsing import parse
@@ -86,7 +86,7 @@ class Production:
         if not plan.has_revision:
             return self
         failing = ("https://api.myhoneydue.com/",) if end == "was broken" else ()
-        infrastructure = sides.infrastructure_of(plan.settings.config)
+        infrastructure = release_settings.infrastructure_of(plan.settings.config)
         history = plan.started(failing, TIME)
         history = history.model_copy(update={"infrastructure": infrastructure})
         number = history.revisions[-1].number

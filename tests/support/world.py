@@ -37,7 +37,7 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.run.begin import Inspection
 from ops import cli
 from ops.cluster import losses
-from ops.cluster.consent import Live
+from ops.cluster.live import Live
 from ops.command import Commands
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError

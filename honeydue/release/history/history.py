@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from pydantic import ConfigDict, Field
 
-from honeydue.config import sides
+from honeydue.config import release_settings
 from honeydue.config.changes import Change
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
@@ -241,7 +241,7 @@ class History(Stored):
 
     def config_of(self, release: Release) -> dict[str, Any]:
         """Return a full stack config: this release's settings plus the current infrastructure's."""
-        return sides.with_release(self.infrastructure, release.settings)
+        return release_settings.with_release(self.infrastructure, release.settings)
 
     def known_digests(self, settings: Settings) -> Digests:
         """Return the digests of images that are already built, from the config and past releases.

@@ -10,7 +10,7 @@ from pydantic.alias_generators import to_camel
 
 from honeydue.application.pods import PodConfiguration, pod_template, text_files
 from honeydue.application.redis_manifests import redis_deployment, redis_files
-from honeydue.config import changes, middlewares, services, sides
+from honeydue.config import changes, middlewares, release_settings, services
 from honeydue.config.database import Connection
 from honeydue.config.hashing import content_hash
 from honeydue.config.images import Digests
@@ -87,7 +87,7 @@ class Release(Stored):
         if services.has_redis(declared):
             pods[REDIS] = settings.redis.model_dump_json()
         return Release(
-            settings=sides.release_of(settings.config),
+            settings=release_settings.release_of(settings.config),
             commits={name: str(build.commit) for name, build in builds.items()},
             digests={key: known[key] for key in keys.values() if key in known},
             images={one.name: one.image or built[one.image_service] for one in declared.values()},

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.config import changes, sides
+from honeydue.config import changes, release_settings
 from honeydue.config.alerts import is_configured
 from honeydue.config.base import as_text
 from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
@@ -67,7 +67,7 @@ def reverting_the_update() -> Step:
 def _stale_file(plan: Plan) -> Iterator[Danger]:
     config = plan.settings.config
     if plan.target:  # Only the infrastructure settings can come from the file.
-        config = sides.with_release(config, plan.history.config)
+        config = release_settings.with_release(config, plan.history.config)
     for revision, names in missed_changes(plan.history, config, plan.origin):
         yield Danger(
             f"{', '.join(names)} will be reverted, although {revision.user} has applied a change "

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from honeydue.config import changes, services, sides
+from honeydue.config import changes, release_settings, services
 from honeydue.config.images import Digests
 from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Deploy, Operation, Restore
@@ -118,7 +118,7 @@ class Plan:
         deployed, release = self.history.deployed, self.history.current
         if not (deployed and deployed.templates and release and self.restarts):
             return []
-        config = sides.with_release(self.settings.config, release.settings)
+        config = release_settings.with_release(self.settings.config, release.settings)
         try:
             settings = parse(self.settings.stack, config)
         except SettingsError:
@@ -297,7 +297,7 @@ class Plan:
 
         Such a run may have applied any of the changed infrastructure settings.
         """
-        paths = [path for path in self.changes if not sides.is_release_setting(path)]
+        paths = [path for path in self.changes if not release_settings.is_release_setting(path)]
         revision = Revision(
             number=self.history.next_number,
             time=time,

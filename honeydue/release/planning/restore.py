@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from honeydue import suggest
-from honeydue.config import changes, sides
+from honeydue.config import changes, release_settings
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Restore, RestoreAction
@@ -124,7 +124,9 @@ def _config(stack: str, history: History, operation: Restore, file: Config) -> d
     release = history.release_of(history.revision(operation.revision))
     kept = history.release_of(history.revision(operation.settings_revision))
     infrastructure = history.infrastructure if operation.is_rollback else file
-    config = with_admin_emails(sides.with_release(infrastructure, kept.settings), kept.admin_emails)
+    config = with_admin_emails(
+        release_settings.with_release(infrastructure, kept.settings), kept.admin_emails
+    )
     config[IMAGES] = {**release.digests}
     if operation.settings_from:
         config = _with_images(stack, config, kept, release)

@@ -30,7 +30,7 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import value_of
-from honeydue.config import middlewares, operation, sides
+from honeydue.config import middlewares, operation, release_settings
 from honeydue.config.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.local.waiting import Report
@@ -116,7 +116,9 @@ class ReleaseRun:
         block the update. Return an input that resolves to `nodes` afterwards.
         """
         at_vendors = self._resources.of("hcloud", "cloudflare")
-        settings = json.dumps(sides.infrastructure_of(self._plan.settings.config), sort_keys=True)
+        settings = json.dumps(
+            release_settings.infrastructure_of(self._plan.settings.config), sort_keys=True
+        )
 
         async def wait_for_vendors() -> None:
             if not await self._resources.are_applied(at_vendors) and not self._plan.is_rollback:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import messages, operation, sides
+from honeydue.config import messages, operation, release_settings
 from honeydue.config.operation import Deploy
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
@@ -49,7 +49,7 @@ def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
     paths = [
         place for place in places if len(place) == (2 if place[0] in ("dns", "database") else 1)
     ]
-    of_a_release = [path.removeprefix("honeydue:") for path in sides.OF_A_RELEASE]
+    of_a_release = [path.removeprefix("honeydue:") for path in release_settings.OF_A_RELEASE]
     chosen = sorted([*of_a_release, *INFRASTRUCTURE, *DERIVED])
     assert sorted(".".join(map(str, path)) for path in paths) == chosen
 
