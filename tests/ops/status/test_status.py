@@ -156,7 +156,7 @@ def test_drift_is_reported_with_the_command_that_reverts_it(
     live = api(pods) | {"spec": {"replicas": pods}}
     live["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
     monkeypatch.setattr(
-        drift, "compare", lambda *_: [detection.Drift("Deployment", "", api(3), live, [field])]
+        detection, "compare", lambda *_: [detection.Drift("Deployment", "", api(3), live, [field])]
     )
     production.objects(node("honeydue-1"), live)
     status = health.read(production.stack)

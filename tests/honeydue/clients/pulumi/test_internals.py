@@ -13,7 +13,7 @@ import pulumi
 import pytest
 from pulumi import automation
 
-from honeydue.clients.pulumi import internals as internals
+from honeydue.clients.pulumi import internals
 from honeydue.cloudflare.credentials import refuse_other_credentials
 from rehearsal.home import REPOSITORY
 from tests.support.minimal_stack import PROJECT, environment
