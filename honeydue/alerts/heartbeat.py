@@ -9,6 +9,7 @@ import json
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, astuple, dataclass
 from importlib.resources import files
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -18,7 +19,7 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.rbac import v1 as rbac
 
-from honeydue import suggest
+from honeydue import health, suggest
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.application.network_rules import heartbeat_policy
@@ -35,8 +36,7 @@ from honeydue.release.verification import smoke_test
 SOURCES: Final = (
     "honeydue/alerts/monitor.py",
     "honeydue/suggest.py",
-    "honeydue/health/__init__.py",
-    "honeydue/health/requests.py",
+    *sorted(f"honeydue/health/{file.name}" for file in Path(health.__file__).parent.glob("*.py")),
     "cronsim/__init__.py",
     "cronsim/cronsim.py",
 )

@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
-from honeydue.health import Json, created
+from honeydue.health.objects import Json, created
 
 SLOW_SECONDS: Final = 2
 GIVE_UP_SECONDS: Final = 4

@@ -1,0 +1,29 @@
+"""Reads the fields that all Kubernetes objects share, from their JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+Json = Mapping[str, Any]
+
+
+def has_condition(item: Json, kind: str) -> bool:
+    conditions = item.get("status", {}).get("conditions") or ()
+    return any((one["type"], one["status"]) == (kind, "True") for one in conditions)
+
+
+def service_of(item: Json) -> str:
+    return str(item["metadata"].get("labels", {}).get("app.kubernetes.io/name", ""))
+
+
+def created(item: Json) -> datetime:
+    return datetime.fromisoformat(item["metadata"]["creationTimestamp"])
+
+
+def last_edited(item: Json) -> datetime:
+    """Return when a Kubernetes object was last modified, ignoring status updates."""
+    writers = item["metadata"].get("managedFields") or ()
+    times = [one["time"] for one in writers if one.get("time") and not one.get("subresource")]
+    return max([created(item), *map(datetime.fromisoformat, times)])

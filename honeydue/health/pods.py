@@ -1,0 +1,86 @@
+"""Whether a pod has failed or keeps restarting, and whether a service has a ready pod."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+
+from honeydue.health.objects import Json, service_of
+
+
+def exit_count(pod: Json) -> int:
+    """Return how often the containers of a long-running pod have exited."""
+    return sum(
+        status["restartCount"] + ("running" not in status["state"])
+        for status in _containers(pod)
+        if _last_exit(status)
+    )
+
+
+def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
+    """Describe the pod's latest failure, such as `was OOM-killed`, or return "" if it has none.
+
+    The first `earlier_exits` container exits are ignored.
+    """
+    if pod["status"].get("reason") == "Evicted":
+        return "was evicted"
+    if exit_count(pod) <= earlier_exits:
+        return ""
+    exits = filter(None, map(_last_exit, _containers(pod)))
+    last = max(exits, key=lambda one: one.get("finishedAt") or "")
+    if last.get("reason") == "OOMKilled":
+        return "was OOM-killed"
+    return f"exited with code {last['exitCode']}"
+
+
+def keeps_restarting(pod: Json, now: datetime) -> bool:
+    """Return True if the pod's containers have exited at least three times and are not stable.
+
+    A running container is stable once it has outlasted its previous run by two minutes, or if that
+    run lasted at least an hour.
+    """
+    for status in _containers(pod):
+        last = _last_exit(status)
+        if last.get("startedAt") and last.get("finishedAt") and exit_count(pod) >= 3:
+            started, finished = map(datetime.fromisoformat, (last["startedAt"], last["finishedAt"]))
+            running = status["state"].get("running", {}).get("startedAt")
+            since = datetime.fromisoformat(running) if running else finished
+            stable_after = timedelta(minutes=2 if running else 10) + (finished - started)
+            if now - since < stable_after and finished - started < timedelta(hours=1):
+                return True
+    return False
+
+
+def describe_restarts(pod: Json) -> str:
+    return f"it has restarted {exit_count(pod)} times, and last {pod_failure(pod)}"
+
+
+def _containers(pod: Json) -> list[Json]:
+    return list(pod["status"].get("containerStatuses") or ())
+
+
+def _last_exit(status: Json) -> Json:
+    states = (status.get("state") or {}, status.get("lastState") or {})
+    return next((state["terminated"] for state in states if state.get("terminated")), {})
+
+
+def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:
+    """Return True if a Deployment that should have pods has no ready pod.
+
+    Return False while one of its pods is starting or terminating, as in a normal rollout.
+    """
+    if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
+        return False
+    own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]
+    return not any(_is_starting_or_stopping(pod, now) for pod in own)
+
+
+def _is_starting_or_stopping(pod: Json, now: datetime) -> bool:
+    """Return True if the pod is starting for the first time, or is shutting down.
+
+    Both states are temporary: the startup probe and the termination grace period limit them.
+    """
+    running = [status for status in _containers(pod) if "running" in status["state"]]
+    if deadline := pod["metadata"].get("deletionTimestamp"):  # Pods on dead nodes exceed this.
+        return bool(running) and now < datetime.fromisoformat(deadline)
+    return not exit_count(pod) and any(not status.get("started") for status in running)
