@@ -30,7 +30,7 @@ with fast_imports():
     from honeydue.kubernetes.coredns import CoreDns
     from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
     from honeydue.moving import standby
-    from honeydue.release.run.begin import read_plan
+    from honeydue.release.run.inputs import read_plan
     from honeydue.release.run.run import ReleaseRun
     from honeydue.release.verification.smoke_test import public_urls
 

@@ -14,8 +14,8 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run import begin
-from honeydue.release.run.begin import Inspection
+from honeydue.release.run.inputs import in_clone
+from honeydue.release.run.inspection import Inspection, reusing, with_live_revisions
 from ops.cluster import old_cluster
 from ops.pulumi.engine import variables
 from ops.pulumi.stack import Stack
@@ -43,7 +43,7 @@ class Live:
             expected = old_cluster.current.expected(stack, cluster)
         try:
             inspection = Inspection.of(cluster, stack.backend.state()["resources"], expected)
-            return Live(begin.with_live_revisions(history, cluster), inspection)
+            return Live(with_live_revisions(history, cluster), inspection)
         except UnreachableError:
             return Live(history)
 
@@ -58,7 +58,7 @@ class Live:
             plan = restore.plan(stack.name, self.history, operation, file)
         else:
             plan = Plan(self.history, stack.settings.checked(), operation)
-        return begin.in_clone(replace(plan, drifts=self.drifts), stack.folder)
+        return in_clone(replace(plan, drifts=self.drifts), stack.folder)
 
     def situation(self, stack: Stack, findings: Sequence[Finding] = ()) -> Situation:
         file = None
@@ -72,7 +72,7 @@ class Live:
         """Make the Pulumi program perform `operation` in this block, with this inspection."""
         with (
             variables(**{OPERATION: operation.model_dump_json()}),
-            begin.reusing(self.inspection) if self.inspection else nullcontext(),
+            reusing(self.inspection) if self.inspection else nullcontext(),
         ):
             yield
 

@@ -14,7 +14,7 @@ from honeydue.config import changes, operation
 from honeydue.k3s import go_yaml
 from honeydue.release.history.history import History, Origin
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.begin import Inspection
+from honeydue.release.run.inspection import Inspection
 from ops.cluster.live import Live
 from ops.cluster.losses import Losses
 from ops.commands.deploy import deploy

@@ -100,7 +100,7 @@ def rerun(
     assert "HCLOUD_ENDPOINT" in os.environ, "this would query the real vendors"
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
-    monkeypatch.setattr("honeydue.release.run.begin.load_settings", lambda: settings)
+    monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     monkeypatch.setattr(
         "honeydue.clients.pulumi.state.resources_now", lambda *_: [*map(vars, state)]
     )

@@ -34,7 +34,7 @@ from honeydue.release.history.release import Release
 from honeydue.release.planning.advice import Advice
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.begin import Inspection
+from honeydue.release.run.inspection import Inspection
 from ops import cli
 from ops.cluster import losses
 from ops.cluster.live import Live

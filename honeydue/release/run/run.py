@@ -38,8 +38,10 @@ from honeydue.release.drift import detection, revert
 from honeydue.release.history.history import Phase
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run import begin, old_workloads, pruning
+from honeydue.release.run import old_workloads, pruning
+from honeydue.release.run.announcement import announce
 from honeydue.release.run.background import Background
+from honeydue.release.run.inspection import inspect_cluster, require_no_drift
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.resources import Resources
 from honeydue.release.verification import smoke_test
@@ -67,7 +69,7 @@ class ReleaseRun:
     _verification: Verification
 
     def __init__(self, plan: Plan, parked: Collection[str], expected: detection.Expected) -> None:
-        self._inspection = begin.inspect_cluster(expected)
+        self._inspection = inspect_cluster(expected)
         self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
         self._hosts = plan.release.hosts - {*parked}
@@ -80,7 +82,7 @@ class ReleaseRun:
         self._generations: revert.Generations = {}
         self._rollouts: dict[str, list[str]] = {}
 
-        begin.announce(plan)
+        announce(plan)
         failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
         self._failing_before = plan.failing_before(failing)
         self._resources = Resources(plan)
@@ -147,7 +149,7 @@ class ReleaseRun:
             for name in plan.restarts:
                 rollout.require_no_singleton_on_lost_node(self._cluster, name)
         if not self._inspection.is_complete:
-            begin.require_no_drift(self._cluster, self._expected)
+            require_no_drift(self._cluster, self._expected)
         revert.require_unchanged(self._cluster, self._inspection.generations)
         self._verification.start(report)
         self._drifts = revert.prepare(self._cluster, plan.drifts)

@@ -17,7 +17,7 @@ from pulumi.runtime import settings as pulumi_settings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
-from honeydue.release.run.begin import load_settings
+from honeydue.release.run.inputs import load_settings
 from rehearsal.home import REPOSITORY
 from tests.support.sample import (
     CONFIG,

@@ -17,7 +17,7 @@ import typer
 
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
-from honeydue.release.run import begin
+from honeydue.release.run.inspection import inspect_cluster
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
@@ -332,12 +332,12 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def program(**_: object) -> list[object]:
-        assert begin.inspect_cluster(detection.unmodified).is_complete
+        assert inspect_cluster(detection.unmodified).is_complete
         return []
 
     compare = mock.Mock(return_value=())
     monkeypatch.setattr(detection, "compare", compare)
-    monkeypatch.setattr(begin, "_connect", stack.connect)
+    monkeypatch.setattr("honeydue.release.run.inspection.connect", stack.connect)
     monkeypatch.setattr(stack.engine, "preview", program)
     stack.fake.meanwhile = program
     stack.release("bbbbbbb", {})

@@ -36,7 +36,7 @@ APPLE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
 HCLOUD, CLOUDFLARE = "h" * 64, "c" * 40
 TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
 PROGRAM = """
-from honeydue.release.run.begin import load_settings
+from honeydue.release.run.inputs import load_settings
 
 load_settings()  # Raises for a missing or invalid setting, or a plaintext secret.
 """

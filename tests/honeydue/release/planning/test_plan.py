@@ -18,7 +18,7 @@ from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render, summarize
-from honeydue.release.run.begin import announce
+from honeydue.release.run.announcement import announce
 from tests.support.releases import (
     FIRST,
     PASSWORD,

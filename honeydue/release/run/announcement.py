@@ -1,0 +1,61 @@
+"""Prints what a run will change, before it changes anything."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pulumi
+
+from honeydue import suggest
+from honeydue.config import alerts, operation, services
+from honeydue.images.checkout import Checkout
+from honeydue.release.drift import detection
+from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import render, summarize
+
+
+def announce(plan: Plan) -> None:
+    """Print the planned changes. Warn about risky ones, and about drift that will remain."""
+    lines = summarize(plan)
+    if pulumi.runtime.is_dry_run():
+        lines += [] if plan.target else _checkouts(plan)
+        for one in alerts.unconfigured_warnings(plan.settings.config):
+            pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
+    pulumi.log.info(render(lines))
+    for text, step in () if operation.is_from_ops() else dangers(plan):
+        pulumi.log.warn(f"DANGER: {text}\n  {step or ''}".strip())
+    for drifted in () if plan.reverts_drift else plan.drifts:
+        is_frozen = drifted.kind in detection.WORKLOADS or not drifted.live
+        condition = "" if is_frozen else ", unless your settings also change that object"
+        pulumi.log.warn(
+            f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
+            f"To revert it: {suggest.ops('repair')}"
+        )
+
+
+def _checkouts(plan: Plan) -> list[tuple[str, str]]:
+    """Return the lines of the plan's summary that describe the application's source code.
+
+    They compare each commit to be deployed with the running one, and point out local Git checkouts
+    that are ahead of the configured commit.
+    """
+    lines = []
+    before = plan.history.current.commits if plan.history.current else {}
+    for service in {
+        service.repository: service for service in services.built(plan.settings.services)
+    }.values():
+        checkout = Checkout(Path(), plan.settings.config, service)
+        commit = plan.release.commits[service.name]
+        if before.get(service.name, commit) != commit:
+            lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
+        head = checkout.head_after(commit)
+        if head and head not in plan.history.rolled_back_commits:
+            option = "--path " if service.repository else ""
+            command = (
+                f"pulumi config set -s {suggest.full_name(plan.settings.stack)} "
+                f"{option}{checkout.commit_setting}"
+            )
+            lines.append(("checkout", f"{checkout.folder} is {checkout.compare(commit, head)}"))
+            lines.append(("", f"To release the checked-out commit: {command} {head}"))
+    return lines

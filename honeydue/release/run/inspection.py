@@ -1,0 +1,128 @@
+"""Inspects the cluster before a run changes it: its lock, its drift and its Deployments."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final
+
+import pulumi
+from lightkube.resources.apps_v1 import Deployment
+
+from honeydue import suggest
+from honeydue.application import rollout
+from honeydue.clients.kubernetes import lock
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, name_of
+from honeydue.clients.pulumi import state
+from honeydue.config import operation
+from honeydue.errors import OpsError, UnreachableError
+from honeydue.release.drift import detection, revert
+from honeydue.release.history.history import History
+
+
+@dataclass(frozen=True)
+class Inspection:
+    """What the Kubernetes cluster looked like when this Pulumi run started."""
+
+    drifts: Sequence[detection.Drift] = ()
+    unavailable: Collection[str] = ()
+    """The Deployments without an available pod."""
+    generations: revert.Generations = field(default_factory=dict)
+    is_complete: bool = True
+    """False if the cluster was unreachable."""
+
+    @staticmethod
+    def of(
+        cluster: Cluster, resources: list[state.Entry], expected: detection.Expected
+    ) -> Inspection:
+        """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
+        generations = revert.generations(cluster)
+        deployments = cluster.all(Deployment)
+        down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
+        return Inspection(detection.compare(cluster, resources, expected), down, generations)
+
+
+_known: Final[list[Inspection]] = []
+
+
+@contextmanager
+def reusing(inspection: Inspection) -> Iterator[None]:
+    """Make runs of the program in this process use an inspection that `ops` has already made.
+
+    They then revert exactly the drift that the operator has seen.
+    """
+    _known.append(inspection)
+    try:
+        yield
+    finally:
+        _known.pop()
+
+
+def with_live_revisions(history: History, cluster: Cluster) -> History:
+    """Return the release history, noting which unfinished deploys did reach the cluster.
+
+    Kubernetes continues a rollout after `pulumi up` is interrupted. The stored history may
+    therefore not show that a Deployment now runs that deploy's pods.
+    """
+    if not history.unfinished:
+        return history
+    return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
+
+
+def connect() -> Cluster | None:
+    kubeconfig = state.outputs().get("adminKubeconfig")
+    return Cluster(kubeconfig) if kubeconfig and state.of_type(":Namespace") else None
+
+
+def inspect_cluster(expected: detection.Expected) -> Inspection:
+    """Compare the live cluster with Pulumi's state to find drift.
+
+    Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
+    """
+    if not (cluster := connect()):
+        return Inspection()
+    try:
+        _respect_lock(cluster)
+        if (
+            _known and expected is detection.unmodified
+        ):  # Only the program knows what a move expects.
+            return _known[-1]
+        return Inspection.of(cluster, state.objects(), expected)
+    except UnreachableError as error:
+        pulumi.log.warn(
+            f"could not compare the cluster with the Pulumi state: {error.what}\n"
+            f"  fix: if this machine has a new IP address: {suggest.ops('allow-ip')}; otherwise: "
+            f"{suggest.ops('status')}"
+        )
+        return Inspection(is_complete=False)
+
+
+def require_no_drift(cluster: Cluster, expected: detection.Expected) -> None:
+    """Raise OpsError if the cluster has drifted from Pulumi's state.
+
+    A deploy normally shows the operator any drift before reverting it. If the cluster was
+    unreachable at that point, this later check keeps manual changes from being reverted without
+    notice.
+    """
+    if drifts := detection.compare(cluster, state.objects(), expected):
+        raise OpsError(
+            f"{drifts[0].name} has drifted. The plan did not show this, because the cluster was "
+            "unreachable at the time. No service was changed",
+            "rerun the command; it will list the drift in its plan",
+        )
+
+
+def _respect_lock(cluster: Cluster) -> None:
+    holder = lock.current(cluster)
+    if not holder or holder.killed or operation.is_set(operation.IGNORE_LOCK):
+        return
+    if holder.is_local and holder.process == os.getpid():  # `ops` runs the program itself.
+        return
+    what = f"another command is changing production: {holder}"
+    if not pulumi.runtime.is_dry_run():
+        command = f"{operation.IGNORE_LOCK}=1 {suggest.pulumi('up')}"
+        raise OpsError(what, f"wait for it to finish; if it was killed: {command}")
+    pulumi.log.warn(what)
