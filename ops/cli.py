@@ -80,7 +80,7 @@ class _LazyGroup(TyperGroup):
             return name, listed, rest
         loaded = command(name)
         if not ctx.resilient_parsing:  # Skip this during shell completion.
-            import_module("ops.command").prepare_this_process()
+            import_module("ops.runner").prepare_this_process()
             ctx.with_resource(import_module("ops.terminal").showing_slow_requests())
             has_only_options = not rest or rest[0].startswith("-")
             if isinstance(loaded, TyperGroup) and has_only_options:

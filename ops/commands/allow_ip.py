@@ -9,7 +9,8 @@ import typer
 
 from honeydue import suggest
 from honeydue.errors import OpsError
-from ops.command import Commands, StackOption, Yes
+from ops.options import StackOption, Yes
+from ops.runner import Commands
 from ops.terminal import confirmed
 from ops.vendors import firewall
 

@@ -28,8 +28,9 @@ from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security,
 from honeydue.local.durations import ago
 from honeydue.release.planning.next_steps import ways_to_switch
 from ops.cluster.one_off import run_once, verbatim
-from ops.command import Commands, StackOption, Yes
+from ops.options import StackOption, Yes
 from ops.pulumi.stack import Stack
+from ops.runner import Commands
 from ops.terminal import Clock, confirmed, table
 from ops.vendors.backups import BACKUP, snapshots
 

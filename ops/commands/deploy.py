@@ -16,7 +16,7 @@ from honeydue.release.planning.next_steps import next_steps
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
 from ops.cluster.live import Live
-from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
+from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
@@ -25,6 +25,7 @@ from ops.release.apply import Outcome
 from ops.release.commits import choose_commits, running_commits
 from ops.release.preview import losses, show_preview
 from ops.release.restore import run_restore
+from ops.runner import Commands
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
 from ops.vendors.state import complete_state, pending_types

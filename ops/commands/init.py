@@ -21,10 +21,11 @@ from honeydue.config import stacks
 from honeydue.config.changes import ALERTS, BACKUPS
 from honeydue.config.cluster import ZONES
 from ops.cluster import old_cluster
-from ops.command import Commands, StackOption
+from ops.options import StackOption
 from ops.pulumi import passphrase
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
+from ops.runner import Commands
 from ops.setup import answers, questions, safeguards, staging
 from ops.setup.questions import Question, fill
 

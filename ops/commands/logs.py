@@ -15,8 +15,9 @@ from honeydue.config.services import REDIS, REDIS_STANDBY
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.log_reader import TRAEFIK, Entry, Reader
-from ops.command import Commands, StackOption
+from ops.options import StackOption
 from ops.pulumi.stack import Stack
+from ops.runner import Commands
 from ops.terminal import note
 
 TAIL: Final = 100  # lines

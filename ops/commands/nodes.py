@@ -35,11 +35,12 @@ from ops.cluster.maintenance import (
     unfinished,
 )
 from ops.cluster.node_steps import RESUME, Maintenance
-from ops.command import BreakLock, Commands, StackOption, Yes
+from ops.options import BreakLock, StackOption, Yes
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Options
 from ops.rebuild.steps import rebuild
+from ops.runner import Commands
 from ops.terminal import confirmed, paint, table
 from ops.vendors import images, k3s
 from ops.vendors.state import note_applied

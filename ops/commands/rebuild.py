@@ -6,9 +6,10 @@ from typing import Annotated
 
 import typer
 
-from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
+from ops.options import AllowDanger, BreakLock, StackOption, Yes
 from ops.rebuild import steps
 from ops.rebuild.plan import Options
+from ops.runner import Commands
 
 NewKeys = Annotated[
     bool, typer.Option("--new-keys", help="Replace the cluster's keys, and reinstall every server.")

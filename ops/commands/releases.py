@@ -11,7 +11,8 @@ import typer
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.release.history.history import Revision
-from ops.command import AsJson, Commands, StackOption
+from ops.options import AsJson, StackOption
+from ops.runner import Commands
 from ops.terminal import paint, say, table
 
 app = Commands(preflight=None, needs_cluster=False)

@@ -16,13 +16,14 @@ from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
+from ops.options import AllowDanger, BreakLock, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.advice import advising, current_advice, require_consent
 from ops.release.apply import Outcome
 from ops.release.preview import losses, show_preview
 from ops.release.restore import finish_rollback, run_restore
+from ops.runner import Commands
 from ops.terminal import Clock, confirmed, say
 from ops.vendors.state import complete_state
 

@@ -15,7 +15,8 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError
 from ops.cluster.lock import acquire_lock, break_locks
-from ops.command import BreakLock, Commands, StackOption
+from ops.options import BreakLock, StackOption
+from ops.runner import Commands
 from ops.terminal import say, waiting
 
 app = Commands()

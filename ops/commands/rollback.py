@@ -18,12 +18,13 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import choose_rollback
 from honeydue.release.planning.summary import render, summarize
 from ops.cluster.live import Live
-from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
+from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.advice import require_consent
 from ops.release.apply import Outcome
 from ops.release.restore import run_restore, write_rollback
+from ops.runner import Commands
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[

@@ -14,8 +14,9 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
 from honeydue.release.drift.detection import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
-from ops.command import Commands, StackOption
+from ops.options import StackOption
 from ops.pulumi.stack import Stack
+from ops.runner import Commands
 
 app = Commands()
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from ops.command import AsJson, Commands, StackOption, check_this_machine
+from ops.options import AsJson, StackOption
+from ops.runner import Commands, check_this_machine
 from ops.status.health import read, screen, to_json
 
 app = Commands(preflight=check_this_machine, needs_cluster=False)

@@ -27,15 +27,16 @@ from honeydue.moving import standby
 from honeydue.moving.records import renames, serving_cluster, side_of
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
-from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.moving import behaviour, progress, routes
 from ops.moving.behaviour import Reply
 from ops.moving.coverage import CoverageReport, as_text
 from ops.moving.progress import MOVE
 from ops.moving.redis import RedisCopy
 from ops.moving.sides import ClusterSide, NewSide, OldSide
+from ops.options import BreakLock, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
+from ops.runner import Commands
 from ops.terminal import confirmed, paint, phase, url_table
 
 QUIET_MINUTES: Final = range(1, 55)  # Reminders are sent on the hour.

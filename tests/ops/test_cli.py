@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from ops import cli, command
+from ops import cli
 from ops.commands import releases
+from ops.options import StackOption
+from ops.runner import Commands
 from tests.support.fake_stack import FakeStack
 from tests.support.minimal_stack import Production
 
@@ -34,10 +36,10 @@ def test_usage_errors_and_refusals_have_their_exit_codes(
 def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
     production: Production, error: Exception
 ) -> None:
-    app = command.Commands(preflight=None, needs_cluster=False)
+    app = Commands(preflight=None, needs_cluster=False)
 
     @app.add
-    def fail(stack: command.StackOption) -> None:
+    def fail(stack: StackOption) -> None:
         stack.changes.append("honeydue-1")
         raise error
 

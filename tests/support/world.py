@@ -38,12 +38,12 @@ from honeydue.release.run.inspection import Inspection
 from ops import cli
 from ops.cluster import losses
 from ops.cluster.live import Live
-from ops.command import Commands
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from ops.rebuild.plan import Rebuild
+from ops.runner import Commands
 from ops.status.health import with_advice
 from tests.support.fake_stack import plan_of
 from tests.support.releases import FIRST, TIME, USERS, End, Production, edited, settings_of
