@@ -224,7 +224,7 @@ class Clock:
         self.began = datetime.now(UTC)
         self._printed: set[str] = set()
 
-    def forget(self) -> None:
+    def allow_repeats(self) -> None:
         """Clear the set of printed lines that `say_once` uses to skip duplicates."""
         self._printed.clear()
 

@@ -34,7 +34,7 @@ class Live:
 
     @staticmethod
     def of(stack: Stack) -> Live:
-        history = stack.releases()
+        history = stack.history()
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
         cluster = stack.connect()
@@ -81,7 +81,7 @@ class Live:
 
         The plan that the operator confirmed would then be out of date.
         """
-        stack.forget()
+        stack.clear_cache()
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
             what = "nothing was changed: the stack has been modified since the plan was shown"

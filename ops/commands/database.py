@@ -173,7 +173,7 @@ def _show_how_to_switch(stack: Stack, backup: str, server: str, name: str) -> No
     print("\nNothing uses the restored database yet. To switch to it:")
     for arguments in steps:
         print(f"  {suggest.pulumi(arguments)}")
-    for step in ways_to_switch(stack.releases(), stack.settings.written(), backup):
+    for step in ways_to_switch(stack.history(), stack.settings.written(), backup):
         print(f"{step.purpose}:\n  {step.command}")
     if has_redis(stack.settings.services):
         print("", *AFTER_A_DATABASE_SWITCH, sep="\n")

@@ -75,7 +75,7 @@ def deploy(
         title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
-        _require_a_rollback_target(stack.releases(), no_rollback=no_rollback)
+        _require_a_rollback_target(stack.history(), no_rollback=no_rollback)
     live = Live.of(stack)
     flags = {
         f"--service {service}": service,
@@ -129,7 +129,7 @@ def _release(
                 complete_state(draft)
             apply.run_up(draft, title, clock)
     except UpdateError as error:
-        if no_rollback or len(draft.releases().unfinished) <= len(live.history.unfinished):
+        if no_rollback or len(draft.history().unfinished) <= len(live.history.unfinished):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)
@@ -138,7 +138,7 @@ def _release(
 
 def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
     """Write the commits and image digests to the settings file, if they were deployed."""
-    deployed = stack.releases().current
+    deployed = stack.history().current
     if deployed and outcome in (Outcome.DONE, Outcome.STILL_FAILING):
         stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
@@ -158,7 +158,7 @@ def _roll_back(stack: Stack, clock: Clock, *, no_verify: bool) -> Outcome:
     for label, text in summarize(plan):
         if label is Label.MIGRATION:
             clock.say_once(text)
-    clock.forget()
+    clock.allow_repeats()
     try:
         run_restore(stack, live, plan, clock)
     except OpsError as again:

@@ -28,7 +28,7 @@ def show(
     as_json: AsJson = False,
 ) -> None:
     """List deploys, rollbacks, rebuilds and infrastructure changes, newest first."""
-    revisions = stack.releases().revisions[::-1]
+    revisions = stack.history().revisions[::-1]
     if as_json:
         listed = [one.model_dump(mode="json", by_alias=True) for one in revisions[:limit]]
         say(json.dumps(listed, indent=2))

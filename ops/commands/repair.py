@@ -45,7 +45,7 @@ def repair(
         _, advice = current_advice(stack)
         raise OpsError(what, advice.render())
     break_locks(stack, force=break_lock)
-    stack.forget()
+    stack.clear_cache()
     with acquire_lock_if_possible(stack, "repair"):
         live = Live.of(stack)
         if not (operation := intended(live.history, "repair")):

@@ -354,7 +354,7 @@ class Mover:
                     self._accepted,
                     seconds=urls.TIMEOUT_SECONDS,
                 )
-        services = self._stack.services_of(self._stack.releases())
+        services = self._stack.services_of(self._stack.history())
         results = smoke_test.check_urls(services, timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{url_table(results)}\n")
         left_out = self._redis.left_out if self._redis else {}

@@ -35,7 +35,7 @@ class Exported(dict[str, Any]):
 class Backend:
     """Reads and writes one stack's state in the Pulumi backend.
 
-    Reading the state takes a second, so it is cached until `forget()` is called.
+    Reading the state takes a second, so it is cached until `clear_cache()` is called.
     """
 
     def __init__(self, cli: Cli) -> None:
@@ -46,7 +46,7 @@ class Backend:
         return self._cli.backend_url()
 
     @waiting_for("pulumi")
-    def history(self, limit: int) -> list[Update]:
+    def updates(self, limit: int) -> list[Update]:
         """Return the stack's last `limit` Pulumi updates, newest first."""
         with explained(self._cli.full_name):
             return self._cli.api.history(page_size=limit, show_secrets=False)
@@ -57,7 +57,7 @@ class Backend:
             self._state = parse(self._cli.run("stack", "export", "--show-secrets"))
         return self._state
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cached state."""
         self._state = None
 
@@ -75,7 +75,7 @@ class Backend:
         if self.export().text != edited.text:
             what = f"the state of the stack {self._cli.stack} has changed since it was read"
             raise OpsError(f"{what}, so it was not overwritten", "rerun the command")
-        self.forget()
+        self.clear_cache()
         self._cli.run("stack", "import", stdin=json.dumps({"version": 3, "deployment": edited}))
 
     def create_stack(self) -> None:

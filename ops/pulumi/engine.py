@@ -83,7 +83,7 @@ class Engine:
             if on_event:
                 on_event(event)
 
-        self._backend.forget()
+        self._backend.clear_cache()
         self._run(
             self._cli.api.up,
             note,
@@ -97,7 +97,7 @@ class Engine:
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Run `pulumi refresh` on the resources in `urns`, or on all resources."""
-        self._backend.forget()
+        self._backend.clear_cache()
         self._run(self._cli.api.refresh, None, quiet=quiet, target=urns, show_secrets=False)
 
     def planned(self) -> list[dict[str, Any]]:

@@ -34,7 +34,7 @@ _ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
 class SettingsFile:
     """A stack's settings file, Pulumi.<stack>.yaml.
 
-    Decrypting it takes a second, so the values are cached until `forget()` is called.
+    Decrypting it takes a second, so the values are cached until `clear_cache()` is called.
     """
 
     def __init__(self, cli: Cli) -> None:
@@ -77,7 +77,7 @@ class SettingsFile:
             self._decrypted = decoded(config)
         return self._decrypted
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cache of decrypted settings."""
         self._decrypted = None
 
@@ -129,7 +129,7 @@ class SettingsFile:
         A full disk or a killed process therefore leaves the original intact.
         """
         self.written()  # Raises if the file is missing or is invalid YAML.
-        self.forget()
+        self.clear_cache()
         new = self.file.with_name(f".new-{os.getpid()}-{self.file.name}")
         try:
             shutil.copy(self.file, new)

@@ -40,7 +40,7 @@ _connect: Final = cache(Cluster)  # A client remembers which manager is reachabl
 class Stack:
     """A Pulumi stack, with its settings, its state and access to its cluster.
 
-    The settings and the state are cached until `forget()` is called. Methods raise OpsError.
+    The settings and the state are cached until `clear_cache()` is called. Methods raise OpsError.
     """
 
     def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
@@ -89,7 +89,7 @@ class Stack:
         roots = [entry for entry in self.backend.state()["resources"] if entry["type"] == ROOT]
         return roots[0].get("outputs") or {} if roots else {}
 
-    def releases(self) -> History:
+    def history(self) -> History:
         return read_history(self.backend.state()["resources"])
 
     def services_of(self, history: History) -> Services:
@@ -128,10 +128,10 @@ class Stack:
             draft.engine.settings_file = file
             yield draft
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Clear the cached settings and state."""
-        self.settings.forget()
-        self.backend.forget()
+        self.settings.clear_cache()
+        self.backend.clear_cache()
 
 
 def _encryption(provider: dict[str, Any]) -> dict[str, str]:

@@ -65,7 +65,7 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
     Return False if the operator declines. Raises OpsError if the rebuild is blocked or fails.
     """
     say(f"rebuild, on the stack {stack.name}", "bold")
-    history = stack.releases()
+    history = stack.history()
     restore = None if options.from_file else intended(history, "rebuild")
     operation = with_skips(restore or Deploy(action="rebuild"))
     # The rebuild changes the cluster before the program runs, so the program must inspect it.
@@ -201,8 +201,8 @@ def _require_exclusive_access(plan: Rebuild) -> None:
     if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
         break_cluster_lock(stack, force=force)
     break_pulumi_lock(stack, force=force)
-    stack.backend.forget()
-    if stack.releases().revisions != plan.history.revisions:
+    stack.backend.clear_cache()
+    if stack.history().revisions != plan.history.revisions:
         raise OpsError("the stack has been modified since the plan was shown", "rerun the command")
 
 

@@ -65,7 +65,7 @@ def current_advice(stack: Stack) -> tuple[Finding | None, Advice]:
 
     Unlike `ops status`, this checks only the history, drift, servers and pods.
     """
-    stack.forget()
+    stack.clear_cache()
     try:
         situation = Live.of(stack).situation(stack, [*_findings(stack)])
     except OpsError:  # The state is unreachable.

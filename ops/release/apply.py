@@ -42,9 +42,9 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError if another `ops` command holds the stack's locks. Remove stale locks."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
-    if break_lock or stack.releases().unfinished or pending_types(stack.backend.state()):
+    if break_lock or stack.history().unfinished or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
-        stack.forget()  # Another Pulumi update may have finished in the meantime.
+        stack.clear_cache()  # Another Pulumi update may have finished in the meantime.
 
 
 def decline(*, dry_run: bool) -> Outcome:
@@ -111,7 +111,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
 
     Return `outcome`, or a failure outcome if a service or a public URL is failing.
     """
-    history = stack.releases()
+    history = stack.history()
     line = f"Production runs {history.deployed}"
     if outcome == Outcome.DONE:
         line += "."

@@ -35,7 +35,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 
 def running_commits(stack: Stack) -> dict[str, str]:
     """Return the commits of the intended release that the stack file does not have, by path."""
-    if not (release := stack.releases().intended_release):
+    if not (release := stack.history().intended_release):
         raise OpsError("no release is running yet", f"deploy one: {suggest.pulumi('up')}")
     commits = commits_to_set(stack.settings.written(), release.settings)
     for path, commit in commits.items():

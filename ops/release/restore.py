@@ -41,7 +41,7 @@ def finish_rollback(stack: Stack, before: History) -> None:
 
 def write_rollback(stack: Stack) -> None:
     """Save the deployed release's settings in the stack file, so that later deploys keep them."""
-    file, history = stack.settings.file, stack.releases()
+    file, history = stack.settings.file, stack.history()
     release = history.release_of(history.targets[-1])
     try:
         written = stack.settings.decrypted()

@@ -76,7 +76,7 @@ class Snapshot:
 
     @cached_property
     def history(self) -> History:
-        return self.stack.releases() if self.state else History()
+        return self.stack.history() if self.state else History()
 
     @cached_property
     def services(self) -> Services:
@@ -95,7 +95,7 @@ def take_snapshot(stack: Stack) -> Snapshot:
     snapshot = Snapshot(stack)
     with ThreadPoolExecutor() as pool:
         with snapshot.reading(Source.STATE):
-            history = pool.submit(stack.backend.history, 10)
+            history = pool.submit(stack.backend.updates, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
         url_results = pool.submit(smoke_test.check_urls, snapshot.services)

@@ -88,7 +88,7 @@ def _find(stack: Stack) -> tuple[Hetzner, Firewall | None]:
     try:
         config = stack.settings.decrypted()
     except OpsError:
-        config = stack.releases().infrastructure
+        config = stack.history().infrastructure
     hetzner = Hetzner(value(config, "honeydue:hcloudToken") or "", optional=True)
     name = value(config, "honeydue:cluster.name") or stack.settings.cluster_name
     firewall = hetzner.firewall(name)

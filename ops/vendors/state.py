@@ -172,8 +172,8 @@ def note_applied(stack: Stack, change: Change) -> None:
     An example is the K3s version after `ops nodes upgrade`. A rollback uses the recorded
     infrastructure settings, so it would otherwise revert the change.
     """
-    stack.forget()
-    before = stack.releases().infrastructure
+    stack.clear_cache()
+    before = stack.history().infrastructure
     after = applied(before, change)
     # `pulumi stack import` would drop the state's pending operations.
     if not before or after == before or pending_types(stack.backend.state()):
@@ -189,7 +189,7 @@ def note_applied(stack: Stack, change: Change) -> None:
 
 
 def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
-    history = stack.releases()
+    history = stack.history()
     revision = Revision(
         number=history.next_number,
         action="infrastructure",

@@ -83,7 +83,7 @@ class FakeStack(Stack):
         self.api = FakeCluster()
         self.settings.file.write_text(go_yaml.dump({"config": FIRST}))
 
-    def releases(self) -> History:
+    def history(self) -> History:
         return self.fake.production.history
 
     def outputs(self) -> dict[str, Any]:
@@ -102,7 +102,7 @@ class FakeStack(Stack):
         assert deploy(self, commit, yes=True, allow_danger=True) == 0
 
     def running(self, path: str = "release") -> Any:
-        return changes.value(self.releases().config, f"honeydue:{path}")
+        return changes.value(self.history().config, f"honeydue:{path}")
 
     def is_as_its_file(self) -> bool:
         return not self.fake.production.plan(self.settings.written()).deploys

@@ -334,7 +334,7 @@ class Clone(Stack):
     def in_advice(self) -> Iterator[None]:
         yield
 
-    def releases(self) -> History:
+    def history(self) -> History:
         return self.world.history
 
     def outputs(self) -> dict[str, Any]:

@@ -34,10 +34,10 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
 
 def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
     """Return the error of a command that must refuse to make changes, even with --yes."""
-    before = (stack.releases(), stack.settings.file.read_text())
+    before = (stack.history(), stack.settings.file.read_text())
     with pytest.raises(OpsError) as refused:
         command(stack, *words, yes=True, **options)
-    assert (stack.releases(), stack.settings.file.read_text()) == before
+    assert (stack.history(), stack.settings.file.read_text()) == before
     return str(refused.value)
 
 
@@ -49,7 +49,7 @@ def test_a_deploy_leaves_the_same_history_as_pulumi_up(stack: FakeStack, capsys:
         before.plan(edited(FIRST, {**edits, "release": "bbbbbbb"}))
     )
     assert stack.is_as_its_file()
-    assert stack.settings.written()["honeydue:images"] == stack.releases().releases[2].digests
+    assert stack.settings.written()["honeydue:images"] == stack.history().releases[2].digests
     releases.show(stack)
     line = r"2 +2026-12-27 03:00 +anna@laptop +deploy +deployed +bbbbbbb +backup2 .*PORT, commit"
     assert re.search(line, capsys.readouterr().out)
@@ -72,7 +72,7 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     assert stack.running() == "aaaaaaa"
     assert {path: stack.running(path) for path in edits} == edits
     assert stack.is_as_its_file()
-    assert stack.releases().revisions[-1].code_only
+    assert stack.history().revisions[-1].code_only
 
 
 def test_a_commit_with_basic_auth_and_another_host_for_admin(
@@ -153,7 +153,7 @@ def test_a_failed_deploy_rolls_back_and_leaves_the_file_unchanged(stack: FakeSta
     text = stack.settings.file.read_text()
     assert deploy(stack, "badbad0", yes=True) == 3
     assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", None)
-    assert not stack.releases().unfinished
+    assert not stack.history().unfinished
     assert stack.settings.file.read_text() == text
 
 
@@ -162,7 +162,7 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
 ) -> None:
     with pytest.raises(OpsError, match="cannot start"):
         deploy(stack, "badbad0", yes=True, no_rollback=True)
-    assert stack.releases().unfinished
+    assert stack.history().unfinished
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError, match="the rollback failed too"):
         deploy(stack, "badbad0", yes=True)
@@ -222,10 +222,10 @@ def test_rollback_restores_access_and_hosts_that_a_failed_deploy_removed(
 ) -> None:
     access = {"dns.adminHosts": ["admin"], "dns.adminEmails": ["me@myhoneydue.com"]}
     stack.release("bbbbbbb", access)
-    before = stack.releases().current
+    before = stack.history().current
     stack.edit({**dict.fromkeys(access), "dns.suffix": "x"})
     assert deploy(stack, "badbad0", yes=True, allow_danger=True) == 3
-    assert stack.releases().current == before
+    assert stack.history().current == before
     assert rollback(stack, "2", yes=True) == 0
     assert stack.is_as_its_file()
 

@@ -81,7 +81,7 @@ def test_pulumi_errors_include_a_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(OpsError, match="has no stack other"):
-        Stack.open("other").backend.history(1)
+        Stack.open("other").backend.updates(1)
     production.stack.settings.set("honeydue:secrets.KEY", "value", secret=True)
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "wrong")
     with pytest.raises(OpsError, match="PULUMI_CONFIG_PASSPHRASE"):
@@ -164,7 +164,7 @@ def test_a_stack_name_may_include_the_organization(production: Production, name:
     assert (stack.name, stack.settings.cluster_name) == ("test", "honeydue-test")
     assert stack.settings.file == production.stack.settings.file
     assert stack.outputs()["release"] == "aaaaaaa"
-    assert stack.backend.history(1)
+    assert stack.backend.updates(1)
     with stack.in_advice(), pytest.raises(OpsError, match=f"pulumi config set -s {name} "):
         stack.settings.checked()
 
