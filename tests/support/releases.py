@@ -1,6 +1,6 @@
 """Simulate releases without a cluster, in the order of release/run/run.py.
 
-tests/honeydue/release/test_run.py checks that the program follows that order.
+tests/honeydue/release/run/test_run.py checks that the program follows that order.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Wraps every private, undocumented or deprecated part of the Pulumi SDK that this project uses.
 
-After an SDK upgrade, check this module first. tests/honeydue/clients/test_pulumi_internals.py and
+After an SDK upgrade, check this module first. tests/honeydue/clients/pulumi/test_internals.py and
 test_abandoned_program.py test each assumption.
 """
 

@@ -1,7 +1,7 @@
 """Compare the diagnosis of each kind of pod failure with diagnosis.txt.
 
 The inputs are real messages from Kubernetes 1.34 and containerd. After rewording, run `GOLDEN=write
-pytest tests/honeydue/clients/test_diagnosis.py` and review the diff.
+pytest tests/honeydue/diagnostics/test_diagnosis.py` and review the diff.
 """
 
 from __future__ import annotations

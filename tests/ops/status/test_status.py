@@ -152,7 +152,7 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
 def test_drift_is_reported_with_the_command_that_reverts_it(
     production: Production, monkeypatch: pytest.MonkeyPatch, field: str, pods: int, verdict: str
 ) -> None:
-    """tests/honeydue/release/test_drift.py tests drift detection itself."""
+    """tests/honeydue/release/drift/test_drift.py tests drift detection itself."""
     live = api(pods) | {"spec": {"replicas": pods}}
     live["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
     monkeypatch.setattr(

@@ -1,4 +1,4 @@
-"""Tests what pulumi_internals.py assumes about the SDK. See also test_abandoned_program.py."""
+"""Tests what clients/pulumi/internals.py assumes about the SDK. See also test_abandoned_program.py."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_no_other_module_uses_pulumis_internals() -> None:
         *REPOSITORY.glob("ops/**/*.py"),
     ]
     users = [file.name for file in files if INTERNAL.search(file.read_text())]
-    assert users == ["pulumi_internals.py"]
+    assert users == ["clients/pulumi/internals.py"]
 
 
 @pytest.mark.parametrize(
