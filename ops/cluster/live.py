@@ -18,6 +18,7 @@ from honeydue.release.run.inputs import in_clone
 from honeydue.release.run.inspection import Inspection, reusing, with_live_revisions
 from ops.cluster import old_cluster
 from ops.pulumi.engine import variables
+from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 
 
@@ -77,15 +78,13 @@ class Live:
             yield
 
     def read_again(self, stack: Stack) -> Live:
-        """Return a current copy. Raises OpsError if the history or the drift has changed.
+        """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.
 
-        The plan that the operator confirmed would then be out of date.
+        This uses the cached state. `Engine.up` checks that its history is still current.
         """
-        stack.clear_cache()
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
-            what = "nothing was changed: the stack has been modified since the plan was shown"
-            raise OpsError(what, "rerun the command")
+            raise StalePlanError
         return now
 
     @property

@@ -18,11 +18,14 @@ from typing import Any
 from pulumi import RunError, log
 from pulumi.automation import errors, events
 
+from honeydue.clients.pulumi import state
+from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
 from honeydue.local.waiting import waiting_for
+from honeydue.release.history.store import read_history
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
-from ops.pulumi.failures import UpdateError, explained, without_marks
+from ops.pulumi.failures import StalePlanError, UpdateError, explained, without_marks
 from ops.terminal import has_colors
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
@@ -76,24 +79,46 @@ class Engine:
         on_event: OnEvent | None = None,
         quiet: bool = False,
     ) -> None:
-        """Run `pulumi up` without a prompt. `message` is stored in the update history."""
+        """Run `pulumi up` without a prompt. `message` is stored in the update history.
+
+        Raises StalePlanError, before any change, if the release history is no longer the one that
+        the command has read. That is checked while Pulumi holds its lock.
+        """
+        seen = read_history(self._backend.state()["resources"])
+        refusals: list[OpsError] = []
+
+        def program() -> None:
+            self._backend.clear_cache()
+            try:
+                if read_history(self._backend.state()["resources"]) != seen:
+                    raise StalePlanError
+            except OpsError as error:
+                refusals.append(error)
+                raise
+            self._program()
 
         def note(event: events.EngineEvent) -> None:
             self.changes += _change_in(event)
             if on_event:
                 on_event(event)
 
-        self._backend.clear_cache()
-        self._run(
-            self._cli.api.up,
-            note,
-            quiet=quiet,
-            message=message,
-            exclude=[*exclude],
-            program=self._program,
-            config_file=str(self.settings_file),
-            show_secrets=False,  # Decrypting the unused summary would take a second.
-        )
+        try:
+            self._run(
+                self._cli.api.up,
+                note,
+                quiet=quiet,
+                message=message,
+                exclude=[*exclude],
+                program=program,
+                config_file=str(self.settings_file),
+                show_secrets=False,  # Decrypting the unused summary would take a second.
+            )
+        except UpdateError:
+            if refusals:  # There is nothing to roll back.
+                raise refusals[0] from None
+            raise
+        finally:
+            self._backend.clear_cache()
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Run `pulumi refresh` on the resources in `urns`, or on all resources."""
@@ -136,7 +161,7 @@ class Engine:
         Otherwise the preview and the update would each start a process, and spend seconds importing
         the provider SDKs.
         """
-        with chdir(self._cli.folder):
+        with chdir(self._cli.folder), state.reading_from(self._backend.state):
             try:
                 runpy.run_path("__main__.py")
             except RunError as error:

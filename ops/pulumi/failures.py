@@ -42,6 +42,14 @@ class LockedError(OpsError):
         self.holders = [holder for holder, _ in holders]
 
 
+class StalePlanError(OpsError):
+    """The history or the cluster has changed since the operator confirmed a plan."""
+
+    def __init__(self) -> None:
+        what = "nothing was changed: the stack has been modified since the plan was shown"
+        super().__init__(what, "rerun the command")
+
+
 class UpdateError(OpsError):
     """A preview or an update started, but failed.
 

@@ -62,6 +62,8 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[Live]:
     If the block fails or is interrupted, the operator is given the next steps.
     """
     with acquire_lock(stack, title):
+        if pending_types(stack.backend.state()):  # It will be edited, so it must be current.
+            stack.backend.clear_cache()
         live = seen.read_again(stack)
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):

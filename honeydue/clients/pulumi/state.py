@@ -6,9 +6,10 @@ The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextvars import copy_context
+from contextlib import contextmanager
+from contextvars import ContextVar, copy_context
 from typing import Any, Final
 
 import pulumi
@@ -28,6 +29,20 @@ Entry = dict[str, Any]
 """A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
 _exports: Final[dict[str, Future[list[Entry]]]] = {}
 """The running or completed state export of each stack, by stack name."""
+_source: Final[ContextVar[Callable[[], dict[str, Any]]]] = ContextVar("source")
+
+
+@contextmanager
+def reading_from(source: Callable[[], dict[str, Any]]) -> Iterator[None]:
+    """Make the program call `source` for its initial state, which is in the format of `parse`.
+
+    `ops` runs the program in its own process, so the two can share one export.
+    """
+    token = _source.set(source)
+    try:
+        yield
+    finally:
+        _source.reset(token)
 
 
 def start_reading() -> None:
@@ -36,15 +51,21 @@ def start_reading() -> None:
     Call this once each time the Pulumi program starts, before the other functions of this module.
     """
     pool = ThreadPoolExecutor(1)
-    _exports[pulumi.get_stack()] = pool.submit(copy_context().run, resources_now)
+    _exports[pulumi.get_stack()] = pool.submit(copy_context().run, resources_now, _source.get(None))
     pool.shutdown(wait=False)
 
 
-def resources_now() -> list[Entry]:
+def resources_now(source: Callable[[], dict[str, Any]] | None = None) -> list[Entry]:
     """Export Pulumi's current state and return its resources. Raises OpsError.
 
     Resources that were replaced and only await deletion are omitted.
     """
+    deployment = source() if source else _export()
+    entries = sorted(deployment["resources"], key=lambda entry: entry["urn"])
+    return [{"inputs": {}, "outputs": {}, **entry} for entry in entries if not entry.get("delete")]
+
+
+def _export() -> dict[str, Any]:
     stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
     command = ("stack", "export", "--show-secrets", "--non-interactive", "--stack", stack)
     done = processes.run("pulumi", *command)
@@ -58,8 +79,7 @@ def resources_now() -> list[Entry]:
     if done.returncode:
         what = f"the Pulumi state could not be read: {done.stderr.strip().removeprefix('error: ')}"
         raise OpsError(what, "rerun the command")
-    entries = sorted(parse(done.stdout)["resources"], key=lambda entry: entry["urn"])
-    return [{"inputs": {}, "outputs": {}, **entry} for entry in entries if not entry.get("delete")]
+    return parse(done.stdout)
 
 
 def parse(exported: str) -> dict[str, Any]:

@@ -8,6 +8,7 @@ import os
 import resource
 import subprocess
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -15,9 +16,13 @@ from honeydue.config import changes
 from honeydue.config.preset import Variable
 from honeydue.config.validators import filled_in
 from honeydue.errors import OpsError
+from honeydue.local import processes
 from honeydue.local.local_files import save_file
+from honeydue.release.history import store
+from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.setup import answers, staging
+from tests.support import releases
 from tests.support.minimal_stack import Production
 
 
@@ -102,6 +107,40 @@ def test_state_import_refuses_after_a_concurrent_change(production: Production) 
     with pytest.raises(OpsError, match="has changed since it was read"):
         production.stack.backend.replace_state(read)
     assert production.stack.backend.export() == newer
+
+
+@pytest.mark.gate
+def test_an_update_refuses_a_history_that_the_command_has_not_read(production: Production) -> None:
+    mine = production.stack
+    mine.history()
+    theirs = releases.Production().run(releases.Production().plan(releases.FIRST)).history
+    with (production.folder / "__main__.py").open("a") as program:
+        print(f'pulumi.Stash("revision-finished", input={store.encode(theirs, 1)})', file=program)
+    production.stack.engine.up(message="somebody else's")
+    before = production.stack.backend.state()["resources"]
+    mine.settings.set("honeydue:release", "bbbbbbb")
+    with pytest.raises(StalePlanError):
+        mine.engine.up(message="mine")
+    assert mine.history().revisions == theirs.revisions
+    assert [one.get("outputs") for one in mine.backend.state()["resources"]] == [
+        one.get("outputs") for one in before
+    ]
+    mine.engine.up(message="again")
+    assert mine.outputs()["release"] == "bbbbbbb"
+
+
+@pytest.mark.gate
+def test_the_program_shares_its_exports_with_the_command(production: Production) -> None:
+    with (production.folder / "__main__.py").open("a") as program:
+        print("from honeydue.clients.pulumi import state", file=program)
+        print("state.start_reading(); assert state.outputs()", file=program)
+    stack = production.stack
+    stack.history()
+    with mock.patch.object(processes, "run", wraps=processes.run) as run:
+        stack.engine.preview()
+        assert run.call_count == 0
+        stack.engine.up(message="")
+        assert run.call_count == 1
 
 
 @pytest.mark.usefixtures("production")
