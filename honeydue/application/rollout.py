@@ -327,16 +327,19 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     return OpsError("\n  ".join(lines), problem.fix)
 
 
-def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
+def require_no_singleton_on_lost_node(cluster: Cluster, *names: str) -> None:
     """Raise OpsError if a singleton service still has a pod on a node that is not Ready.
 
     A singleton never runs two pods at once, so its new pod starts only after the old one has
     terminated. An unreachable node never confirms the termination.
     """
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
-    deployment = cluster.find(Deployment, name) if lost else None
-    if not deployment or not is_singleton(deployment):
-        return
+    for name in names if lost else ():
+        if (deployment := cluster.find(Deployment, name)) and is_singleton(deployment):
+            _require_no_pod_on(cluster, name, lost)
+
+
+def _require_no_pod_on(cluster: Cluster, name: str, lost: set[str]) -> None:
     for pod in cluster.all(Pod, labels={NAME: name}):
         if (node := node_of(pod)) in lost:
             raise PlatformError(

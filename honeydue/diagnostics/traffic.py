@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from lightkube.resources.core_v1 import Pod
@@ -14,6 +15,8 @@ from honeydue.clients.kubernetes.objects import is_true, name_of
 from honeydue.config.services import Services, service_for
 from honeydue.health import requests
 from honeydue.health.requests import Request
+from honeydue.local.threads import map_concurrently
+from honeydue.local.waiting import waiting_for
 
 MAX_REQUESTS: Final = 10_000
 """The maximum number of recent requests to read from each node."""
@@ -30,17 +33,16 @@ class AccessLog(NamedTuple):
     is_readable: bool = True
 
 
+@waiting_for("the cluster")
 def read(cluster: Cluster, seconds: float) -> AccessLog:
     """Return the requests that Traefik logged in the last `seconds`. Raises OpsError.
 
     Traefik pods that are not ready or not reachable are skipped.
     """
     query = f"tailLines={MAX_REQUESTS}&sinceSeconds={math.ceil(seconds) + 1}"
-    responses = [
-        cluster.try_request("GET", f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}")
-        for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
-        if is_true(pod, "Ready")
-    ]
+    pods = [pod for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS) if is_true(pod, "Ready")]
+    paths = [f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}" for pod in pods]
+    responses = map_concurrently(partial(cluster.try_request, "GET"), paths)
     logs = [response.text for response in responses if response.ok]
     logged = [one for log in logs for one in requests.read_access_log(log)]
     return AccessLog(logged, 0 < len(logs) == len(responses), bool(logs))

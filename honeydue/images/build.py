@@ -27,6 +27,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
@@ -43,7 +44,9 @@ from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError
 from honeydue.local import processes
+from honeydue.local.threads import map_concurrently
 from honeydue.local.tools import install
+from honeydue.local.waiting import waiting_for
 
 BUILDER: Final = "honeydue-builder"
 PROGRESS: Final = "build: "  # the prefix of the lines that `ops` shows while the build runs
@@ -284,6 +287,7 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
     }
 
 
+@waiting_for("the registry")
 def in_registry(images: Sequence[str]) -> Sequence[str]:
     """Return the images that exist in the registry.
 
@@ -291,7 +295,7 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
     """
     registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
     try:
-        return [image for image in images if registry.has(image)]
+        return list(compress(images, map_concurrently(registry.has, images)))
     except RegistryError as error:
         if isinstance(error, CredentialsError) and not is_rollback():
             raise BuildError(

@@ -1,1 +1,1 @@
-"""What runs on this machine: processes, installed tools, files, waits and durations."""
+"""What runs on this machine: processes, threads, installed tools, files, waits and durations."""

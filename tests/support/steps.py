@@ -37,7 +37,7 @@ class Steps:
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
             "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
-            "release.drift.revert.generations": lambda _: {},
+            "release.drift.revert.workloads": lambda _: [],
             "release.verification.observation.Verification._replaces_serving_pods": lambda *_: True,
             "release.verification.canary.Canary.run": lambda one: self.note(
                 f"canary of {one.service.name}"

@@ -178,7 +178,9 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
     entries_now = [entry for entry in entries if _is_current(entry)]
     entries_now.sort(key=lambda entry: entry["inputs"]["kind"] != "Namespace")
     with ThreadPoolExecutor(8) as pool:
-        entry_collections = list(pool.map(partial(_collection, cluster), entries_now))
+        roots = list({_api_root(entry["inputs"]) for entry in entries_now})
+        discovery = dict(zip(roots, pool.map(partial(_resources, cluster), roots), strict=True))
+        entry_collections = [_collection(discovery, entry["inputs"]) for entry in entries_now]
         collections = list({*entry_collections, *_ACTIVE.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
         drifts = [
@@ -210,13 +212,16 @@ def _is_current(entry: dict[str, Any]) -> bool:
     return not is_replaced and (entry.get("inputs") or {}).get("kind") not in (None, "Job")
 
 
-def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
-    """Return the Kubernetes API path that lists objects of this resource's kind and namespace."""
-    manifest = entry["inputs"]
+def _api_root(manifest: Manifest) -> str:
     version = manifest["apiVersion"]
+    return f"/{'apis' if '/' in version else 'api'}/{version}"
+
+
+def _collection(discovery: Mapping[str, Mapping[str, Manifest]], manifest: Manifest) -> str:
+    """Return the Kubernetes API path that lists objects of this manifest's kind and namespace."""
     kind = manifest["kind"]
-    root = f"/{'apis' if '/' in version else 'api'}/{version}"
-    resource = _resources(cluster, root).get(kind) or {"name": kind, "namespaced": False}
+    root = _api_root(manifest)
+    resource = discovery[root].get(kind) or {"name": kind, "namespaced": False}
     namespace = manifest["metadata"].get("namespace", "default")
     inside = f"/namespaces/{namespace}" if resource["namespaced"] else ""
     return f"{root}{inside}/{resource['name']}"

@@ -22,6 +22,8 @@ from honeydue.clients.kubernetes.client import APPLY, FIELD_OWNER, name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import metadata, name_of
 from honeydue.errors import OpsError
+from honeydue.local.threads import map_concurrently
+from honeydue.local.waiting import waiting_for
 from honeydue.release.drift.detection import AS_PULUMI, Drift, is_foreign, writers
 
 _INACTIVE: Final[dict[str, dict[str, Any]]] = {
@@ -76,9 +78,14 @@ def restore(cluster: Cluster, drifts: Sequence[Drift]) -> None:
         time.sleep(TRAEFIK_SECONDS)
 
 
-def generations(cluster: Cluster) -> Generations:
-    workloads: list[Deployment | CronJob] = [*cluster.all(Deployment), *cluster.all(CronJob)]
-    return {(type(one), name_of(one)): metadata(one).generation for one in workloads}
+@waiting_for("the cluster")
+def workloads(cluster: Cluster) -> list[Deployment | CronJob]:
+    kinds: list[Any] = [Deployment, CronJob]
+    return [one for listed in map_concurrently(cluster.all, kinds) for one in listed]
+
+
+def generations(listed: Sequence[Deployment | CronJob]) -> Generations:
+    return {(type(one), name_of(one)): metadata(one).generation for one in listed}
 
 
 def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
@@ -86,7 +93,7 @@ def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
 
     This keeps a deploy from overwriting a manual change that was made after the deploy started.
     """
-    now = generations(cluster) if earlier else {}
+    now = generations(workloads(cluster)) if earlier else {}
     for (kind, name), generation in earlier.items():
         if now.get((kind, name)) != generation:
             what = f"{name} was changed manually during this run, and was left as it is"

@@ -39,8 +39,9 @@ class Inspection:
         cluster: Cluster, resources: list[state.Entry], expected: detection.Expected
     ) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
-        generations = revert.generations(cluster)
-        deployments = cluster.all(Deployment)
+        workloads = revert.workloads(cluster)
+        generations = revert.generations(workloads)
+        deployments = [one for one in workloads if isinstance(one, Deployment)]
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
         return Inspection(detection.compare(cluster, resources, expected), down, generations)
 

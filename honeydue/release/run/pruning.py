@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Set
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
 
 from lightkube.resources.apps_v1 import ReplicaSet
@@ -26,6 +27,7 @@ from honeydue.clients.registry import (
 )
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.local.threads import map_concurrently
 from honeydue.release.history.history import KEPT, History
 
 _HASHED: Final = re.compile(
@@ -74,9 +76,8 @@ def _in_use(cluster: Cluster) -> str:
 
     Anything whose name appears in this text is in use, and must not be pruned.
     """
-    return "".join(
-        cluster.request("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod)
-    )
+    paths = [path(kind) for kind in (ReplicaSet, CronJob, Job, Pod)]
+    return "".join(one.text for one in map_concurrently(partial(cluster.request, "GET"), paths))
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
@@ -93,10 +94,9 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
     releases = history.releases.values()
     commits = {commit for release in releases for commit in release.commits.values()}
     needed = _in_use(cluster) + json.dumps([release.images for release in releases])
+    names = [f"{settings.image_prefix.partition('/')[2]}-{service}" for service in settings.builds]
     try:
-        for service in settings.builds:
-            name = f"{settings.image_prefix.partition('/')[2]}-{service}"
-            prune_repository(registry, name, commits, needed)
+        map_concurrently(lambda name: prune_repository(registry, name, commits, needed), names)
     except (UnsupportedError, CredentialsError) as error:
         what = f"{registry.server} does not let this token delete images ({error})"
         raise OpsError(f"{what}. Delete old images manually, and keep the newest {KEPT}") from None

@@ -146,14 +146,13 @@ class ReleaseRun:
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
         if plan.changes_the_release and not plan.target:
-            for name in plan.restarts:
-                rollout.require_no_singleton_on_lost_node(self._cluster, name)
+            rollout.require_no_singleton_on_lost_node(self._cluster, *plan.restarts)
         if not self._inspection.is_complete:
             require_no_drift(self._cluster, self._expected)
         revert.require_unchanged(self._cluster, self._inspection.generations)
         self._verification.start(report)
         self._drifts = revert.prepare(self._cluster, plan.drifts)
-        self._generations = revert.generations(self._cluster)
+        self._generations = revert.generations(revert.workloads(self._cluster))
 
     async def _revert_drift(self, resources: Sequence[pulumi.Resource]) -> None:
         """Wait for these resources, and revert the drift of those that Pulumi did not update."""
