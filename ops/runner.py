@@ -8,7 +8,6 @@ import socket
 import sys
 import traceback
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import wraps
 from typing import Any, TypeVar
@@ -19,7 +18,6 @@ from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.local.waiting import waiting_for
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.terminal import confirmed, report
@@ -52,19 +50,10 @@ def _require_running_rehearsal() -> None:
             ) from None
 
 
-def check(stack: Stack) -> None:
-    """Check that the stack file, the Pulumi CLI, the backend and the passphrase are usable."""
-    stack.settings.written()
-    # Load both in parallel: each takes half a second, and most commands need both.
-    with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
-        pool.submit(stack.backend.state)
-        stack.settings.decrypted()
-
-
 def check_this_machine(stack: Stack) -> None:
     """Check the stack file, Pulumi CLI and passphrase, but tolerate an unreachable backend."""
     with suppress(UnreachableError):
-        check(stack)
+        stack.load()
 
 
 def _require_firewall_access(stack: Stack) -> None:
@@ -88,11 +77,16 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 class Commands(typer.Typer):
     """The Typer application of one command module.
 
-    `preflight` is a check that runs before each of its commands.
+    `preflight` is a check that runs before each of its commands. `runs_program` is set for
+    commands that normally run the Pulumi program.
     """
 
     def __init__(
-        self, preflight: Callable[[Stack], None] | None = check, *, needs_cluster: bool = True
+        self,
+        preflight: Callable[[Stack], None] | None = Stack.load,
+        *,
+        needs_cluster: bool = True,
+        runs_program: bool = False,
     ) -> None:
         super().__init__(
             pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
@@ -101,10 +95,13 @@ class Commands(typer.Typer):
         )
         self._preflight = preflight
         self._needs_cluster = needs_cluster
+        self._runs_program = runs_program
 
     def _check(self, stack: Stack) -> None:
         overrides.refuse_for_a_real_stack(stack.name)
         _require_running_rehearsal()
+        if self._runs_program:
+            stack.engine.warm_up()
         if self._preflight:
             self._preflight(stack)
         if self._needs_cluster:

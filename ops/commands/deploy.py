@@ -47,7 +47,7 @@ NoBackup = Annotated[
     bool, typer.Option("--no-backup", help="Skip the database backup before the deploy.")
 ]
 
-app = Commands()
+app = Commands(runs_program=True)
 
 
 @app.add

@@ -43,7 +43,7 @@ DryRun = Annotated[
     ),
 ]
 
-app = Commands(needs_cluster=False)
+app = Commands(needs_cluster=False, runs_program=True)
 
 
 @app.add

@@ -27,7 +27,7 @@ from ops.runner import Commands
 from ops.terminal import Clock, confirmed, say
 from ops.vendors.state import complete_state
 
-app = Commands()
+app = Commands(runs_program=True)
 
 
 @app.add

@@ -35,7 +35,7 @@ CodeOnly = Annotated[
     bool, typer.Option("--code-only", help="Roll back only the images, not the settings.")
 ]
 
-app = Commands(preflight=None)  # The settings file may be stale or broken.
+app = Commands(preflight=None, runs_program=True)  # The settings file may be stale or broken.
 
 
 @app.add

@@ -12,12 +12,14 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext, suppress
 from functools import cached_property
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 from pulumi import RunError, log
 from pulumi.automation import errors, events
 
+from honeydue import fast_imports
 from honeydue.clients.pulumi import state
 from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
@@ -50,6 +52,15 @@ class Engine:
     @cached_property
     def log(self) -> Path:
         return save_file(f"{self._cli.stack}.log", "")
+
+    def warm_up(self) -> None:
+        """Start the slow preparations for a preview or an update in the background.
+
+        They then overlap with reading the state, and with the operator reading the plan.
+        """
+        for prepare in (_import_providers, lambda: self._cli.api):
+            # A preparation that fails is repeated when it is needed, and reported then.
+            threading.Thread(target=_quietly, args=(prepare,), daemon=True).start()
 
     def preview(self, *, quiet: bool = False, on_event: OnEvent | None = None) -> list[Step]:
         """Return the steps that `up` would take. An unchanged resource has the `op` "same"."""
@@ -201,6 +212,18 @@ class Engine:
     def _write_to_log(self, line: str) -> None:
         with suppress(OSError), self.log.open("a") as file:  # The disk may be full in a rollback.
             print(line, file=file)
+
+
+def _import_providers() -> None:
+    """Import the provider SDKs that take seconds. The one for Kubernetes loads on demand."""
+    with fast_imports():
+        for name in ("pulumi_cloudflare", "pulumi_hcloud", "pulumi_tls", "pulumi_random"):
+            import_module(name)
+
+
+def _quietly(prepare: Callable[[], object]) -> None:
+    with suppress(OpsError, OSError, ImportError):
+        prepare()
 
 
 def _print(line: str) -> None:

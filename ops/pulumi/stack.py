@@ -14,6 +14,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from functools import cache
 from pathlib import Path
@@ -26,6 +27,7 @@ from honeydue.config.parsing import read_services
 from honeydue.config.services import Services
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError
+from honeydue.local.waiting import waiting_for
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
 from ops.pulumi.backend import Backend
@@ -83,6 +85,13 @@ class Stack:
                 suggest.DIRECTORY: directory,
             }
         )
+
+    def load(self) -> None:
+        """Cache the settings and the state in parallel. Only the settings can raise an error."""
+        self.settings.written()
+        with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
+            pool.submit(self.backend.state)
+            self.settings.decrypted()
 
     def outputs(self) -> dict[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""

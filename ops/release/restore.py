@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from honeydue import suggest
@@ -41,6 +42,9 @@ def finish_rollback(stack: Stack, before: History) -> None:
 
 def write_rollback(stack: Stack) -> None:
     """Save the deployed release's settings in the stack file, so that later deploys keep them."""
+    stack.settings.clear_cache()  # The operator may have edited the file during the run.
+    with suppress(OpsError):  # It is reported below.
+        stack.load()
     file, history = stack.settings.file, stack.history()
     release = history.release_of(history.targets[-1])
     try:
