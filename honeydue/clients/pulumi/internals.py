@@ -83,7 +83,9 @@ async def value_of(source: pulumi.Input[Any]) -> Any:
     """
     values: list[Any] = [None]
     settled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    collected = pulumi.Output.from_input(source).apply(values.append)
+    # `from_input` would create several outputs for each item within an output's value.
+    output = source if isinstance(source, pulumi.Output) else pulumi.Output.from_input(source)
+    collected = output.apply(values.append)
     done = collected.apply(lambda _: settled.set_result(None), run_with_unknowns=True)
     done.recover(settled.set_exception)
     await asyncio.shield(settled)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
@@ -50,18 +51,18 @@ class Resources:
 
     async def are_applied(self, resources: Iterable[Any]) -> bool:
         """Wait for the resources. Return False if `--target` or `--exclude` skipped a change."""
-        for resource in resources:
-            if not await value_of(resource.id):
-                return False
-            if self._ignores(self._declared[resource]):
-                continue
-            inputs = self._declared[resource].props
-            names = [name for name in ("metadata", "triggers") if inputs.get(name)]
-            declared = await _identity({name: inputs[name] for name in names})
-            actual = await _identity({name: getattr(resource, name) for name in names})
-            if not declared.items() <= actual.items():
-                return False
-        return True
+        return all(await asyncio.gather(*map(self._is_applied, resources)))
+
+    async def _is_applied(self, resource: Any) -> bool:
+        if not await value_of(resource.id):
+            return False
+        if self._ignores(self._declared[resource]):
+            return True
+        inputs = self._declared[resource].props
+        names = [name for name in ("metadata", "triggers") if inputs.get(name)]
+        declared = _identity(await value_of({name: inputs[name] for name in names}) or {})
+        actual = _identity({name: await value_of(getattr(resource, name)) for name in names})
+        return declared.items() <= actual.items()
 
     async def untouched(self, resources: Iterable[Any], urns: Collection[str]) -> set[str]:
         """Return the subset of `urns` whose Kubernetes objects this Pulumi run has not updated."""
@@ -102,18 +103,17 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
     return is_missing or drift.kind in WORKLOADS
 
 
-async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
+def _identity(values: Mapping[str, Any]) -> dict[str, str]:
     """Return a Pulumi resource's `metadata.name`, `SPEC_HASH` annotation and `triggers`, if set.
 
     Comparing these between the resource's inputs and outputs shows whether Pulumi updated it.
     """
-    values = await value_of(properties)
-    metadata = (values or {}).get("metadata") or {}
+    metadata = values.get("metadata") or {}
     if not isinstance(metadata, Mapping):  # A user-defined resource may pass ObjectMetaArgs.
         metadata = vars(metadata)
     parts = {
         "name": metadata.get("name"),
         "spec": (metadata.get("annotations") or {}).get(SPEC_HASH),
-        "triggers": (values or {}).get("triggers"),
+        "triggers": values.get("triggers"),
     }
     return {name: str(part) for name, part in parts.items() if part}
