@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from threading import Timer
 from typing import Final
 
@@ -118,9 +118,10 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
 def showing_slow_requests() -> AbstractContextManager[None]:
     """Return a context in which a slow API request shows what the command is waiting for.
 
-    Without a terminal, the message goes to stderr, to keep piped output clean.
+    Without a terminal, the message goes to stderr, to keep piped output clean. Each message
+    is printed only once there.
     """
-    return showing_waits(partial(waiting, print_line=note))
+    return showing_waits(partial(waiting, print_line=cache(note)))
 
 
 @contextmanager

@@ -67,6 +67,16 @@ def test_a_fast_response_prints_nothing(
     assert capsys.readouterr() == ("", "")
 
 
+def test_a_pipe_gets_each_wait_once(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(terminal, "_after", lambda _, action: nullcontext(action()))
+    with terminal.showing_slow_requests():
+        for subject in ("git", "the cluster", "git", "git"):
+            REQUESTS[subject]()
+    assert capsys.readouterr().err == "Waiting for git …\nWaiting for the cluster …\n"
+
+
 @pytest.mark.usefixtures("production")
 def test_a_slow_response_prints_nothing_to_a_pipe_or_cron_mail(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
