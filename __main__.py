@@ -133,8 +133,11 @@ Heartbeat("heartbeat", heartbeat_args, in_cluster)
 # Run the smoke test, record the revision, and prune old revisions.
 release.finish()
 
-pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
+# Pulumi prints the outputs below any error, so they take few lines.
+pulumi.export(
+    "nodes", {node.name: pulumi.Output.concat(node.ipv4, " ", node.ipv6) for node in addresses}
+)
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # used by `ops`
 for person, kubeconfig in people.items():
     pulumi.export(f"kubeconfig-{person}", kubeconfig)
-pulumi.export("urls", public_urls(settings.services))
+pulumi.export("urls", " ".join(public_urls(settings.services)))

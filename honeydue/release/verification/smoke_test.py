@@ -72,12 +72,9 @@ def extra_checks(declared: Services, name: str, hosts: Collection[str]) -> list[
     return [_check(route, middlewares.applying_to(route, declared)) for route in routes.values()]
 
 
-def public_urls(declared: Services) -> dict[str, list[str]]:
-    """Return the URLs that the smoke test checks, keyed by service."""
-    by_service: dict[str, list[str]] = {}
-    for one in checks(declared):
-        by_service.setdefault(one.service_name, []).append(one.url)
-    return by_service
+def public_urls(declared: Services) -> list[str]:
+    """Return the URLs that the smoke test checks."""
+    return sorted(one.url for one in checks(declared))
 
 
 def _check(route: Route, chain: list[Middleware]) -> UrlCheck:

@@ -9,7 +9,7 @@ import pytest
 from honeydue.config.checks import warnings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
-from honeydue.release.verification.smoke_test import public_urls
+from honeydue.release.verification.smoke_test import checks
 from tests.support.sample import (
     CONFIG,
     FOREIGN,
@@ -97,7 +97,8 @@ def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> Non
 
 
 def test_only_routes_to_a_health_check_are_checked() -> None:
-    assert public_urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
+    checked = checks(settings(GROWN, config("cluster", {}), stack="staging").services)
+    assert [one.url for one in checked if one.service_name == "web"] == [
         "https://app-staging.myhoneydue.com/"
     ]
 
