@@ -1,4 +1,4 @@
-"""Tests what clients/pulumi/internals.py assumes about the SDK. See also test_abandoned_program.py."""
+"""Tests what internals.py assumes about the SDK. See also test_abandoned_program.py."""
 
 from __future__ import annotations
 
