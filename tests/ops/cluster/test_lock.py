@@ -70,7 +70,7 @@ def test_pulumi_lock_acquired_during_the_prompt_is_not_broken(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
-    stack.backend.history.return_value = []
+    stack.backend.updates.return_value = []
     stack.backend.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
     monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with pytest.raises(LockedError, match="ben"):
@@ -83,7 +83,7 @@ def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
     monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
 ) -> None:
     stack, ages = mock.Mock(), ("10 seconds ago", "25 seconds ago")
-    stack.backend.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
+    stack.backend.updates.side_effect = [[mock.Mock(start_time=time)] for time in started]
     stack.backend.locked = (LockedError("prod", [("anna", since)]) for since in ages).__next__
     monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with suppress(LockedError):
