@@ -80,7 +80,7 @@ class Live:
     def read_again(self, stack: Stack) -> Live:
         """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.
 
-        This uses the cached state. `Engine.up` checks that its history is still current.
+        This uses the cached state. `Engine.up` checks that it is still current.
         """
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:

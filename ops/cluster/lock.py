@@ -109,7 +109,6 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
     """
     dead = None
     while locked := stack.backend.locked():
-        stack.clear_cache()  # The lock's holder may still change the state.
         # Pulumi Cloud reports only the user, so tell updates apart by their start time.
         holder = (locked.holders, [update.start_time for update in stack.backend.updates(1)])
         if holder == dead:

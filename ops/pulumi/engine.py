@@ -10,6 +10,7 @@ import signal
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext, suppress
 from functools import cached_property
 from importlib import import_module
@@ -92,20 +93,21 @@ class Engine:
     ) -> None:
         """Run `pulumi up` without a prompt. `message` is stored in the update history.
 
-        Raises StalePlanError, before any change, if the release history is no longer the one that
-        the command has read. That is checked while Pulumi holds its lock.
+        Raises StalePlanError, before any change, if another run has changed the state since the
+        command read it. That is checked while Pulumi holds its lock. Raises UpdateError only if the
+        program has started.
         """
-        seen = read_history(self._backend.state()["resources"])
-        refusals: list[OpsError] = []
+        seen = self._backend.state()
+        check: Future[None] = Future()
 
         def program() -> None:
             self._backend.clear_cache()
             try:
-                if read_history(self._backend.state()["resources"]) != seen:
-                    raise StalePlanError
+                _require_current(seen, self._backend.state())
             except OpsError as error:
-                refusals.append(error)
+                check.set_exception(error)
                 raise
+            check.set_result(None)
             self._program()
 
         def note(event: events.EngineEvent) -> None:
@@ -124,9 +126,10 @@ class Engine:
                 config_file=str(self.settings_file),
                 show_secrets=False,  # Decrypting the unused summary would take a second.
             )
-        except UpdateError:
-            if refusals:  # There is nothing to roll back.
-                raise refusals[0] from None
+        except UpdateError as error:
+            if not check.done():
+                raise OpsError(error.what, error.fix) from None
+            check.result()
             raise
         finally:
             self._backend.clear_cache()
@@ -212,6 +215,19 @@ class Engine:
     def _write_to_log(self, line: str) -> None:
         with suppress(OSError), self.log.open("a") as file:  # The disk may be full in a rollback.
             print(line, file=file)
+
+
+def _require_current(seen: dict[str, Any], now: dict[str, Any]) -> None:
+    """Raise StalePlanError if the state has another history, other resources or new operations."""
+
+    def summary(resources: list[state.Entry]) -> object:
+        return read_history(resources), {entry["urn"] for entry in resources}
+
+    def pending(deployment: dict[str, Any]) -> set[str]:
+        return {one["resource"]["urn"] for one in deployment.get("pending_operations") or ()}
+
+    if summary(now["resources"]) != summary(seen["resources"]) or pending(now) - pending(seen):
+        raise StalePlanError
 
 
 def _import_providers() -> None:

@@ -43,10 +43,10 @@ class LockedError(OpsError):
 
 
 class StalePlanError(OpsError):
-    """The history or the cluster has changed since the operator confirmed a plan."""
+    """The state or the cluster has changed since the operator confirmed a plan."""
 
     def __init__(self) -> None:
-        what = "nothing was changed: the stack has been modified since the plan was shown"
+        what = "the stack has been modified since the plan was shown, so the plan was not applied"
         super().__init__(what, "rerun the command")
 
 

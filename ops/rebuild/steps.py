@@ -34,7 +34,7 @@ from honeydue.release.verification import smoke_test
 from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
-from ops.pulumi.failures import UpdateError
+from ops.pulumi.failures import StalePlanError, UpdateError
 from ops.pulumi.stack import Stack
 from ops.rebuild import images, preflight
 from ops.rebuild.plan import Options, Rebuild, describe, write_placements
@@ -203,7 +203,7 @@ def _require_exclusive_access(plan: Rebuild) -> None:
     break_pulumi_lock(stack, force=force)
     stack.backend.clear_cache()
     if stack.history().revisions != plan.history.revisions:
-        raise OpsError("the stack has been modified since the plan was shown", "rerun the command")
+        raise StalePlanError
 
 
 def _allow_this_machine(plan: Rebuild) -> None:

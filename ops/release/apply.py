@@ -44,6 +44,7 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     break_cluster_lock(stack, force=break_lock)
     if break_lock or stack.history().unfinished or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
+        stack.backend.clear_cache()  # Another Pulumi update may have finished in the meantime.
 
 
 def decline(*, dry_run: bool) -> Outcome:

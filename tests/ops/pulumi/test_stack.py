@@ -19,6 +19,7 @@ from honeydue.errors import OpsError
 from honeydue.local import processes
 from honeydue.local.local_files import save_file
 from honeydue.release.history import store
+from honeydue.release.history.history import History
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.setup import answers, staging
@@ -110,23 +111,36 @@ def test_state_import_refuses_after_a_concurrent_change(production: Production) 
 
 
 @pytest.mark.gate
-def test_an_update_refuses_a_history_that_the_command_has_not_read(production: Production) -> None:
-    mine = production.stack
-    mine.history()
-    theirs = releases.Production().run(releases.Production().plan(releases.FIRST)).history
-    with (production.folder / "__main__.py").open("a") as program:
-        print(f'pulumi.Stash("revision-finished", input={store.encode(theirs, 1)})', file=program)
-    production.stack.engine.up(message="somebody else's")
-    before = production.stack.backend.state()["resources"]
-    mine.settings.set("honeydue:release", "bbbbbbb")
-    with pytest.raises(StalePlanError):
-        mine.engine.up(message="mine")
-    assert mine.history().revisions == theirs.revisions
-    assert [one.get("outputs") for one in mine.backend.state()["resources"]] == [
-        one.get("outputs") for one in before
-    ]
-    mine.engine.up(message="again")
-    assert mine.outputs()["release"] == "bbbbbbb"
+def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Production) -> None:
+    mine, file = production.stack, production.folder / "__main__.py"
+    program = file.read_text()
+
+    def somebody_stores(history: History) -> None:
+        stash = f'pulumi.Stash("revision-finished", input={store.encode(history, 1)})'
+        file.write_text(program + stash)
+        production.stack.engine.up(message="somebody else's")
+
+    def somebody_is_killed() -> None:
+        state = json.loads(production.state.read_text())
+        latest = state["checkpoint"]["latest"]
+        latest["pending_operations"] = [{"type": "updating", "resource": latest["resources"][-1]}]
+        production.state.write_text(json.dumps(state))
+
+    deployed = releases.Production().run(releases.Production().plan(releases.FIRST)).history
+    with mine.draft() as draft:
+        draft.settings.set("honeydue:release", "bbbbbbb")
+        for interfere in (
+            lambda: somebody_stores(History()),  # only adds a resource
+            lambda: somebody_stores(deployed),
+            somebody_is_killed,
+        ):
+            assert draft.outputs()["release"] == "aaaaaaa"
+            interfere()
+            with pytest.raises(StalePlanError):
+                draft.engine.up(message="mine")
+        assert draft.history().revisions == deployed.revisions
+        draft.engine.up(message="again")
+        assert draft.outputs()["release"] == "bbbbbbb"
 
 
 @pytest.mark.gate
