@@ -1,5 +1,5 @@
 """The Cloudflare infrastructure.
 
-Modules named after a noun declare resources. Modules named after a verb query Cloudflare while
+Most modules named after a noun declare resources. Modules named after a verb query Cloudflare while
 Pulumi runs.
 """

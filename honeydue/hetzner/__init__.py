@@ -1,5 +1,5 @@
 """The Hetzner infrastructure.
 
-Modules named after a noun declare resources. Modules named after a verb query or change Hetzner or
-the cluster while Pulumi runs.
+Most modules named after a noun declare resources. Modules named after a verb query or change
+Hetzner or the cluster while Pulumi runs.
 """

@@ -1,1 +1,1 @@
-"""Operations on the running cluster: locking, logs, one-off pods and node maintenance."""
+"""The running cluster: drift and lost servers, the lock, logs, one-off pods and maintenance."""

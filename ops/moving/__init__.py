@@ -2,6 +2,8 @@
 
 entry                             hooks for the other commands
 routes, workloads, application    read the old, manually built cluster
+pods                              runs commands in either cluster's pods
+values, egress                    find the old pods' secrets and outbound ports
 images, take_over, set_up         write settings that reproduce its workloads
 coverage, behaviour               report what was not imported, and which responses differ
 command, sides, redis, progress   move traffic, workers and Redis data

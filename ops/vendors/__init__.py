@@ -1,1 +1,1 @@
-"""Access to Hetzner, Cloudflare, the image registry, the backup bucket and K3s releases."""
+"""What exists at the vendors, in the registry and in the bucket, and state repair based on it."""

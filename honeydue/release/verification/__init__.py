@@ -1,1 +1,1 @@
-"""Decides whether a release works: the canary, the smoke test and the observation of new pods."""
+"""Runs the canary, the smoke test and the observation of new pods, with the rules in health/."""
