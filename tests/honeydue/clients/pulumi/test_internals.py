@@ -55,7 +55,7 @@ def test_no_other_module_uses_pulumis_internals() -> None:
         *REPOSITORY.glob("ops/**/*.py"),
     ]
     users = [file.name for file in files if INTERNAL.search(file.read_text())]
-    assert users == ["clients/pulumi/internals.py"]
+    assert users == ["internals.py"]
 
 
 @pytest.mark.parametrize(
