@@ -7,6 +7,7 @@ import json
 import os
 import resource
 import subprocess
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -130,8 +131,8 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
     with mine.draft() as draft:
         draft.settings.set("honeydue:release", "bbbbbbb")
         for interfere in (
-            lambda: somebody_stores(History()),  # only adds a resource
-            lambda: somebody_stores(deployed),
+            partial(somebody_stores, History()),  # only adds a resource
+            partial(somebody_stores, deployed),
             somebody_is_killed,
         ):
             assert draft.outputs()["release"] == "aaaaaaa"
