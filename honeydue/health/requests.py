@@ -115,10 +115,12 @@ def _was_cancelled(entry: Json) -> bool:
 
 
 def _was_cut_off(entry: Json) -> bool:
-    """Traefik logs the pod's own status only once the whole response has been sent."""
-    return (entry["DownstreamStatus"], entry.get("OriginStatus")) == (200, 0) and (
-        "ServiceAddr" in entry
-    )
+    """Traefik logs the pod's own status only once the whole response has been sent.
+
+    Until then, that field is 0, or has the error of an attempt that Traefik has retried.
+    """
+    is_unfinished = entry.get("OriginStatus") in (0, *_PROXY_ERRORS)
+    return entry["DownstreamStatus"] == 200 and is_unfinished and "ServiceAddr" in entry
 
 
 def _is_stream(entry: Json) -> bool:

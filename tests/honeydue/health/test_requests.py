@@ -39,3 +39,15 @@ def test_a_hanging_or_crawling_service_is_not_taken_for_long_polls() -> None:
     ]
     for log in (hanging, crawling * 5):
         assert requests.users_get_errors(classified(log + logged(200, "/health") * 5))
+
+
+def test_a_page_that_hangs_after_a_retried_dial_has_failed() -> None:
+    """Traefik 3.7.1 logged these fields. The 504 is the first attempt's."""
+    entry = {"StartUTC": "2026-12-31T18:27:59Z", "ServiceAddr": "pod:80", "Duration": 7e9}
+    response = {
+        "DownstreamStatus": 200,
+        "OriginStatus": 504,
+        "downstream_Content-Type": "text/html",
+    }
+    (request,) = requests.read_access_log(json.dumps(entry | response))
+    assert request.outcome == "failed"
