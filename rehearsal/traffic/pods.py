@@ -25,6 +25,7 @@ class Pods(ThreadingTCPServer):
     """A SOCKS5 server through which Traefik reaches simulated pods. It starts on a free port."""
 
     daemon_threads = True
+    request_queue_size = 128  # With the default of 5, a burst exceeds Traefik's dial timeout.
 
     def __init__(self, kubelets: Kubelets) -> None:
         super().__init__(("127.0.0.1", 0), _Connection)
