@@ -45,8 +45,8 @@ def test_only_a_newer_cli_gets_a_message_with_a_fix(tmp_path: Path, programs: Pa
     program = """
 from honeydue.clients.pulumi import cli
 cli.warn_of_a_newer_cli()
-pulumi_cli.versions.PULUMI_CLI = "3.200.0"
-pulumi_cli.metadata.version = lambda _: "3.201.0"
+cli.versions.PULUMI_CLI = "3.200.0"
+cli.metadata.version = lambda _: "3.201.0"
 cli.warn_of_a_newer_cli()
 """
     text = preview(tmp_path, programs, PROJECT, program, PYTHONPATH=str(REPOSITORY))
