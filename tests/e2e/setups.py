@@ -74,6 +74,13 @@ def one_node(operator: Operator, *, api_replicas: int = 1) -> None:
     operator.up()
 
 
+def one_large_node(operator: Operator, *, api_replicas: int = 1) -> None:
+    """Deploy one node that has enough memory for additional services and their rollouts."""
+    nodes = [{"name": "honeydue-1", "serverType": "cx43"}]
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
+    one_node(operator, api_replicas=api_replicas)
+
+
 def one_node_with_a_migration(operator: Operator) -> None:
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     one_node(operator)

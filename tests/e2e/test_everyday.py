@@ -18,6 +18,7 @@ import yaml
 from rehearsal import images
 from rehearsal.database import NAME, Postgres
 from rehearsal.home import REPOSITORY, Home
+from tests.e2e.setups import one_large_node
 from tests.support.actions import (
     DEPLOY,
     KUBECTL,
@@ -36,7 +37,7 @@ from tests.support.actions import (
 from tests.support.operator import OPS, STACK_FILE, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=one_large_node)]
 
 PAGE: Final = (REPOSITORY / "docs/book/11-everyday-tasks.md").read_text()
 LINES: Final = re.findall(r"(?m)^\| .* \| `(.*)` \|$", PAGE.partition("## Not offered")[0])

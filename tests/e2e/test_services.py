@@ -8,7 +8,7 @@ from typing import Any, Final
 import pytest
 
 from tests.e2e.setups import (
-    one_node,
+    one_large_node,
 )
 from tests.support.actions import (
     DEPLOY,
@@ -48,13 +48,13 @@ def with_all_changes(operator: Operator) -> None:
         change(operator, services)
     build = {"path": "../web", "commit": commit_web(operator, "first")}
     change(operator, {"web": {"build": build}})
-    one_node(operator, api_replicas=4)
+    one_large_node(operator, api_replicas=4)
 
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=with_all_changes)]
 
 
-@pytest.mark.production(setup=one_node)
+@pytest.mark.production(setup=one_large_node)
 @pytest.mark.parametrize("names", ["web", "agent migration files wishes"])
 def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     operator: Operator, names: str
