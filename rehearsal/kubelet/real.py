@@ -290,6 +290,6 @@ class RealKubelet:
         pod_path = re.match(r"\w+ /\w+/([^/]+)/([^/]+)/", line)
         if pod_path and (port := self._others(pod_path[1], pod_path[2])):
             return line, socket.create_connection((_HERE, port)), None
-        tls = ssl.create_default_context()  # The kubelet's certificate is self-signed.
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # The kubelet's certificate is self-signed.
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         return line, self._network.connect(_HERE, KUBELET_PORT), tls

@@ -99,7 +99,7 @@ class Programs:
                 targets[ports[url.port or 80]]
             ]
             response = httpx.request(
-                request.method, url.copy_with(host=host, port=port), trust_env=False
+                request.method, url.copy_with(host=host, port=port), verify=False, trust_env=False
             )
             return Response(response.content, response.status_code)
 
