@@ -7,7 +7,6 @@ import re
 import sys
 import time
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
 from queue import SimpleQueue
@@ -28,6 +27,7 @@ from honeydue.clients.kubernetes.objects import (
 )
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import hiding_waits, waiting_for
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.terminal import note, paint
@@ -97,9 +97,8 @@ class Reader:
 
         `options` go to the Kubernetes log API.
         """
-        with ThreadPoolExecutor(8) as pool:
-            logs = pool.map(lambda container: self._read(container, options), containers)
-            return sorted((entry for log in logs for entry in log), key=_at)
+        logs = map_concurrently(lambda container: self._read(container, options), containers)
+        return sorted((entry for log in logs for entry in log), key=_at)
 
     def _read(self, container: Container, options: dict[str, object]) -> list[Entry]:
         entries: list[Entry] = []

@@ -7,7 +7,6 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property, partial
 from typing import Final
 from urllib.parse import unquote
@@ -16,6 +15,7 @@ from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.service_parsing import RESERVED
 from honeydue.config.services import REDIS
 from honeydue.errors import OpsError
+from honeydue.local.threads import map_concurrently
 from ops.moving import routes, workloads
 from ops.moving.json_cluster import Cluster, Object, dig, name_of
 from ops.moving.redis import RedisServer
@@ -102,8 +102,8 @@ class OldApplication:
             ]
 
         objects: dict[str, dict[str, Object]] = defaultdict(dict)
-        with ThreadPoolExecutor(8) as pool:
-            for item in (item for group in pool.map(of_group, roots) for item in group):
+        for group in map_concurrently(of_group, roots):
+            for item in group:
                 objects[item["kind"]][name_of(item)] = item
         return objects
 

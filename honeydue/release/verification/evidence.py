@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +23,7 @@ from honeydue.clients.kubernetes.objects import (
 from honeydue.errors import ReleaseError
 from honeydue.health.requests import Request
 from honeydue.local.local_files import save_file
+from honeydue.local.threads import map_concurrently
 
 LOG_LINES: Final = 2000
 """The number of log lines to save per container."""
@@ -72,8 +72,7 @@ def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> P
     if not pods:
         return None
     events = cluster.all(Event)
-    with ThreadPoolExecutor(8) as pool:
-        text = "\n".join(pool.map(lambda pod: "\n".join(_describe(cluster, pod, events)), pods))
+    text = "\n".join(map_concurrently(lambda pod: "\n".join(_describe(cluster, pod, events)), pods))
     lines = f"{reason}\n\nThe newest pod of each service comes first.\n\n{text}".split("\n")
     return save_file(f"{stack}-pods.log", "\n".join(map(masking(cluster), lines)))
 
