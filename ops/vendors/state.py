@@ -55,7 +55,7 @@ def complete_state(stack: Stack) -> None:
             raise error
         say(f"{error.what}. Its resources will not be refreshed.", "yellow")
     reachable = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
-    _refresh(stack, state, reachable)
+    _refresh(stack, state, [one for one in state["resources"] if one["type"].startswith(reachable)])
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
         planned = {entry["urn"]: entry for entry in stack.engine.planned()}
@@ -68,7 +68,7 @@ def complete_state(stack: Stack) -> None:
         for resource in (*_parents(planned), *lost):
             put(state, resource)
         drop_dangling_dependencies(state)
-        _refresh(stack, state, reachable)
+        _refresh(stack, state, lost)
 
 
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
@@ -236,12 +236,12 @@ def drop_dangling_dependencies(state: Exported) -> None:
         before.add(entry["urn"])
 
 
-def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
-    """Import `state` into the stack, and refresh the resources of these vendors.
+def _refresh(stack: Stack, state: Exported, resources: Collection[Resource]) -> None:
+    """Import `state` into the stack, and refresh these Hetzner and Cloudflare resources.
 
-    Kubernetes resources are skipped, because the cluster may be unreachable. `pulumi refresh` uses
-    the tokens in the state, which may have been revoked, so they are replaced with those in the
-    config.
+    Kubernetes resources are never refreshed, because the cluster may be unreachable.
+    `pulumi refresh` uses the tokens in the state, which may have been revoked, so they are replaced
+    with those in the config.
     """
     settings = stack.settings.decrypted()
     for provider in state["resources"]:
@@ -251,9 +251,8 @@ def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
                 values[name] = _secret(settings[setting])
     if state["resources"]:
         stack.backend.replace_state(state)
-    at_vendors = [entry["urn"] for entry in state["resources"] if entry["type"].startswith(vendors)]
-    if at_vendors:
-        stack.engine.refresh(urns=at_vendors, quiet=True)
+    if resources:
+        stack.engine.refresh(urns=[resource["urn"] for resource in resources], quiet=True)
 
 
 def _secret(text: str) -> dict[str, str]:
