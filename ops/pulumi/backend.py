@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from pulumi import automation
@@ -90,11 +91,14 @@ class Backend:
             if "already exists" not in error.what:
                 raise
 
+    @waiting_for("pulumi")
     def require_no_lock(self) -> None:
         """Raise LockedError if a Pulumi run, possibly a killed one, holds the stack's lock."""
-        self.create_stack()  # On a DIY backend, `stack init` first tries to acquire the lock.
+        with ThreadPoolExecutor() as pool:
+            summary = pool.submit(self._cli.run, "stack")
+            self.create_stack()  # On a DIY backend, `stack init` first tries to acquire the lock.
         # Pulumi Cloud reports a running update in the output of `pulumi stack`.
-        if update := re.search(r"Started: (.+)\n\s*Requested By: (.+)", self._cli.run("stack")):
+        if update := re.search(r"Started: (.+)\n\s*Requested By: (.+)", summary.result()):
             raise LockedError(self._cli.stack, [(update[2], update[1])])
 
     def locked(self) -> LockedError | None:
