@@ -182,7 +182,11 @@ class Pod:
             self._wait()
         code = 0
         for container in (*self._first, self._main):
-            code = code or self._until_done(container, failure)
+            if container.spec.get("restartPolicy") == "Always":  # Sidecars run nothing here.
+                self._log(container, container.restarts).touch()
+                container.becomes({"running": {"startedAt": now()}}, started=True, ready=True)
+            else:
+                code = code or self._until_done(container, failure)
         self._phase = "Failed" if code else "Succeeded"
         self._wait()
 
