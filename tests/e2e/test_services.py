@@ -12,6 +12,7 @@ from tests.e2e.setups import (
 )
 from tests.support.actions import (
     DEPLOY,
+    KUBECTL,
     ROLLBACK,
     SERVICES,
     change,
@@ -103,11 +104,14 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     operator: Operator,
 ) -> None:
     good = operator.settings()["honeydue:release"]
-    operator.behave("api", "slow", "40")
+    operator.behave("api", "slow", "900")
     operator.kill_at("preDeploy of api is running |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
-    rolled_back = output_of(operator, *ROLLBACK, good)
-    assert re.search(r"waiting: api-pre-deploy-\w+ is running", rolled_back)
+    with operator.terminal(*ROLLBACK, good) as terminal:
+        rolled_back = terminal.wait_for("waiting: api-pre-deploy-")
+        operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
+        rolled_back += terminal.wait_for("Production runs")
+        assert terminal.process.wait(300) == 0
     assert "preDeploy of api is running" not in rolled_back
     assert operator.changes() == {}
 
