@@ -112,6 +112,7 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
         operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
         rolled_back += terminal.wait_for("Production runs")
         assert terminal.process.wait(300) == 0
+    assert re.search(r"waiting: api-pre-deploy-\w+ is running", rolled_back)
     assert "preDeploy of api is running" not in rolled_back
     assert operator.changes() == {}
 
