@@ -72,7 +72,7 @@ test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, 
 	@$(BIN)/python -m rehearsal.tools all
 	@$(PYTEST) -m gate
 
-bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (45 minutes)
+bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (about an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools all
 	@$(BIN)/python -m scripts.bench

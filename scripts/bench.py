@@ -59,6 +59,9 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | that deploy, verified for 60 s at 3 requests a second | an unverified deploy | **{verified}** |
 | `ops rollback --no-verify` of that change | `kubectl rollout undo` | **{rollback}** |
 
+The nodes run on the same processors as the commands, so the row with 15 nodes includes their load.
+The `kubectl` baselines mostly wait for pods, so a slower machine has higher ratios in those rows.
+
 Each of the 27 other services has a port, and every third one a host.
 
 `ops deploy` also shows a preview, takes a backup, checks whether the other two services have
