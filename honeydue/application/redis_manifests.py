@@ -219,6 +219,9 @@ def _deployment(
                 **_placement(is_standby=is_standby),
                 "automount_service_account_token": False,
                 "enable_service_links": False,
+                # BusyBox's `timeout` leaves an orphan on each call. As PID 1, Redis would not reap
+                # them, but the pause container does.
+                "share_process_namespace": True,
                 "priority_class_name": SERVING,
                 "tolerations": list(TOLERATIONS),
                 "termination_grace_period_seconds": REDIS.grace_seconds,

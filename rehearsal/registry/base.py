@@ -116,7 +116,8 @@ def make_node_images(builder: BuildKit, home: Home) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     redis = [binaries.SERVERS.bin / f"redis-{name}" for name in ("server", "cli", "check-aof")]
     recipes = {
-        PAUSE: ([], 'ENTRYPOINT ["sleep", "2147483647"]'),
+        # A waiting shell reaps orphans, as the real pause container does.
+        PAUSE: ([], 'ENTRYPOINT ["sh", "-c", "sleep 2147483647 & wait"]'),
         _REDIS: ([*redis, Path("/usr/bin/getent")], ""),
         _PYTHON: (
             [Path(sys.executable).with_name("python")],

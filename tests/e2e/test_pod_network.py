@@ -217,6 +217,17 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
 
 
 @pytest.mark.gate
+def test_the_redis_standby_accumulates_no_zombie_processes(operator: Operator) -> None:
+    def zombies() -> set[str]:
+        command = ("sh", "-c", "sleep 5; ps -o pid,stat")  # It polls its master every 2 seconds.
+        listed = operator.must(*KUBECTL, "exec", "deployment/redis-standby", "--", *command)
+        return set(re.findall(r"(\d+) +Z", listed))
+
+    wait_for_the_standby(operator)
+    assert zombies() & zombies() == set()
+
+
+@pytest.mark.gate
 def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: Operator) -> None:
     operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")

@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/spec-hash: 3a6eee074a
+    honeydue.com/spec-hash: ed1d20cb5d
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
@@ -190,6 +190,7 @@ spec:
         runAsUser: 999
         seccompProfile:
           type: RuntimeDefault
+      shareProcessNamespace: true
       terminationGracePeriodSeconds: 180
       tolerations:
       - effect: NoExecute
