@@ -20,7 +20,7 @@ from honeydue.hetzner import stock
 from honeydue.hetzner.check_plan import Project, refuse_changed
 from honeydue.hetzner.stock import Offer, Placement
 from honeydue.k3s.releases import K3s
-from honeydue.release.planning.dangers import Danger
+from honeydue.release.planning.dangers import Danger, DangerKind
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.rebuild import images
@@ -89,8 +89,9 @@ def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
     """Yield the risks that need --allow-danger in a rebuild, beyond those of a normal deploy."""
     if rebuild.project_is_empty and rebuild.stack.outputs():
         yield Danger(
+            DangerKind.SECOND_CLUSTER,
             "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
-            "project, the rebuild will create a second cluster that uses the same database"
+            "project, the rebuild will create a second cluster that uses the same database",
         )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue.release.planning.dangers import Danger
+from honeydue.release.planning.dangers import Danger, DangerKind
 from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
@@ -54,7 +54,10 @@ def losses(steps: Sequence[Step]) -> list[Danger]:
     a separate check warns about host names that are removed from the config.
     """
     return [
-        Danger(f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced")
+        Danger(
+            DangerKind.DELETED_RESOURCE,
+            f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced",
+        )
         for step in steps
         if step.op.value in ("delete", "replace")
         and step.type.startswith(_IRREPLACEABLE)

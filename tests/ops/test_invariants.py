@@ -21,7 +21,7 @@ from honeydue.config.operation import Restore
 from honeydue.release.history.history import History
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
-from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.dangers import DangerKind, dangers
 from honeydue.release.planning.summary import summarize
 from tests.support import world as simulation
 from tests.support.releases import PASSWORD, scaled
@@ -154,7 +154,7 @@ def undoes(old: Any, current: Any, new: Any) -> bool:
     return bool(new == old != current)
 
 
-def expected_dangers(world: Checked, run: Run) -> dict[str, object]:
+def expected_dangers(world: Checked, run: Run) -> dict[DangerKind, object]:
     new = values(run.plan.settings.config, SETTINGS)
     places = range(-1 if run.plan.code_only else -world.live, 0)
     live = [world.used[place] for place in places]
@@ -169,24 +169,26 @@ def expected_dangers(world: Checked, run: Run) -> dict[str, object]:
     is_rolled_back = new[COMMIT] in world.rolled_back
     is_older = not run.plan.target and new[COMMIT] < world.intended[COMMIT]
     return {
-        "earlier value": any(new[SECRET] in {*secrets[:n]} - {secrets[n]} for n in places),
-        "database will change": any(old[DATABASE] != new[DATABASE] for old in live),
-        "lose its password": any(old[GUARD] for old in live) and not new[GUARD],
-        "host api": any(old[HOSTS] != new[HOSTS] for old in live),
-        "backups will be removed": now[BACKUPS] and not new[BACKUPS],
-        "was rolled back": is_rolled_back,
-        "is older than": is_older and not is_rolled_back,
-        "will be reverted, although": reverted,
-        "manual change to worker will be reverted": reverts_a_manual_change(world, run)
-        and run.words[1] != "repair",
+        DangerKind.EARLIER_SECRET: any(
+            new[SECRET] in {*secrets[:n]} - {secrets[n]} for n in places
+        ),
+        DangerKind.OTHER_DATABASE: any(old[DATABASE] != new[DATABASE] for old in live),
+        DangerKind.LOST_PROTECTION: any(old[GUARD] for old in live) and not new[GUARD],
+        DangerKind.REMOVED_HOST: any(old[HOSTS] != new[HOSTS] for old in live),
+        DangerKind.REMOVED_SAFEGUARD: now[BACKUPS] and not new[BACKUPS],
+        DangerKind.ROLLED_BACK_COMMIT: is_rolled_back,
+        DangerKind.OLDER_COMMIT: is_older and not is_rolled_back,
+        DangerKind.STALE_FILE: reverted,
+        DangerKind.MANUAL_CHANGE: reverts_a_manual_change(world, run) and run.words[1] != "repair",
     }
 
 
 def check_dangers(world: Checked, run: Run) -> None:
-    text = str(dangers(run.plan))
-    assert "hunter" not in text
-    for words, is_dangerous in expected_dangers(world, run).items():
-        assert (words in text) == bool(is_dangerous), f"3: each danger is announced: {words}"
+    found = dangers(run.plan)
+    assert "hunter" not in str(found)
+    announced = {danger.kind for danger in found}
+    for kind, is_dangerous in expected_dangers(world, run).items():
+        assert (kind in announced) == bool(is_dangerous), f"3: each danger is announced: {kind}"
         has_consent = "--allow-danger" in run.words and run.plan.operation.action != "auto-rollback"
         assert not is_dangerous or has_consent or run.words[0] == "pulumi", "3: it needs consent"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from honeydue import suggest
@@ -19,9 +20,32 @@ _AT_HETZNER: Final = ("operator", "cluster", "k3s", "protect", "hcloudToken")
 """The settings of the resources that a rollback excludes."""
 
 
+class DangerKind(Enum):
+    """What a danger is about. Code and tests use this, and never its text."""
+
+    STALE_FILE = auto()
+    ROLLED_BACK_COMMIT = auto()
+    OLDER_COMMIT = auto()
+    FAILED_UPDATE = auto()
+    MANUAL_CHANGE = auto()
+    LOST_MANUAL_CHANGE = auto()
+    TARGETED_CHANGE = auto()
+    UNFINISHED_REBUILD = auto()
+    RESUMED_SERVICE = auto()
+    EARLIER_SECRET = auto()
+    OTHER_DATABASE = auto()
+    SPLIT_DATABASE = auto()
+    LOST_PROTECTION = auto()
+    REMOVED_HOST = auto()
+    REMOVED_SAFEGUARD = auto()
+    DELETED_RESOURCE = auto()
+    SECOND_CLUSTER = auto()
+
+
 class Danger(NamedTuple):
     """A risky change. `alternative` is a way to avoid it, if there is one."""
 
+    kind: DangerKind
     text: str
     alternative: Step | None = None
 
@@ -38,9 +62,9 @@ def dangers(plan: Plan) -> list[Danger]:
         live = history.release_of(revision)
         found += _returning_secrets(plan, revision, changes.ENCRYPTED)
         found += _database_changes(live, plan.release)
-        found += map(Danger, _lost_protections(live, plan.release))
-        removed = sorted(live.hosts - plan.release.hosts)
-        found += (Danger(f"host {host} will be removed") for host in removed)
+        found += _lost_protections(live, plan.release)
+        for host in sorted(live.hosts - plan.release.hosts):
+            found.append(Danger(DangerKind.REMOVED_HOST, f"host {host} will be removed"))
     found += _removed_safeguards(plan)
     if plan.target:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
@@ -53,6 +77,7 @@ def _failed_updates(plan: Plan) -> Iterator[Danger]:
     for failed in plan.history.failures.values():
         if failed.failed_service in {*failed.rerendered} & {*plan.rerendered}:
             yield Danger(
+                DangerKind.FAILED_UPDATE,
                 f"{failed.failed_service} will get the update of this repository with which it "
                 f"failed in revision {failed.number}",
                 reverting_the_update(),
@@ -70,6 +95,7 @@ def _stale_file(plan: Plan) -> Iterator[Danger]:
         config = release_settings.with_release(config, plan.history.config)
     for revision, names in missed_changes(plan.history, config, plan.origin):
         yield Danger(
+            DangerKind.STALE_FILE,
             f"{', '.join(names)} will be reverted, although {revision.user} has applied a change "
             f"in revision {revision.number}",
             Step("to get those changes, run this, then rerun the command", suggest.git_pull()),
@@ -112,7 +138,7 @@ def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
     for path, name in ((changes.BACKUPS, "database backups"), (changes.ALERTS, "alerts")):
         was_on = is_configured(plan.history.infrastructure, path)
         if was_on and not is_configured(plan.settings.config, path):
-            yield Danger(f"the {name} will be removed")
+            yield Danger(DangerKind.REMOVED_SAFEGUARD, f"the {name} will be removed")
 
 
 def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
@@ -125,13 +151,12 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
         alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
     for name, commit in plan.release.commits.items():
         if commit in rolled_back:
-            yield Danger(
-                f"commit {commit} was rolled back, and will be deployed again", alternative
-            )
+            text = f"commit {commit} was rolled back, and will be deployed again"
+            yield Danger(DangerKind.ROLLED_BACK_COMMIT, text, alternative)
         elif commit in plan.older_commits:
             running = intended.commits[name]
             text = f"commit {commit} is older than {running}, or its checkout needs a `git pull`"
-            yield Danger(text, alternative)
+            yield Danger(DangerKind.OLDER_COMMIT, text, alternative)
 
 
 def _manual_changes(plan: Plan) -> Iterator[Danger]:
@@ -140,7 +165,8 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
     for drift in plan.reverted_changes:
         keep = Step(f"to keep {drift.name} as it is, first run", drift.adoption)
         text = f"a manual change to {drift.name} will be reverted: {drift}"
-        yield Danger(text, keep if drift.adoption and not plan.target else None)
+        alternative = keep if drift.adoption and not plan.target else None
+        yield Danger(DangerKind.MANUAL_CHANGE, text, alternative)
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:
@@ -155,14 +181,21 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
         names = sorted({*revision.reverted} - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
+                DangerKind.LOST_MANUAL_CHANGE,
                 f"{revision} reverted a manual change to {', '.join(names)}, which will not "
-                "be brought back"
+                "be brought back",
             )
     for name in plan.settings.services:
         if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:
-            yield Danger(f"{name} was stopped with `replicas: 0`, and will be started again")
+            yield Danger(
+                DangerKind.RESUMED_SERVICE,
+                f"{name} was stopped with `replicas: 0`, and will be started again",
+            )
         if plan.changes.get(f"{SERVICES}.{name}.suspend", [None])[0] in (True, "true"):
-            yield Danger(f"{name} was paused with `suspend: true`, and will be scheduled again")
+            yield Danger(
+                DangerKind.RESUMED_SERVICE,
+                f"{name} was paused with `suspend: true`, and will be scheduled again",
+            )
 
 
 def _targeted_changes(plan: Plan) -> Iterator[Danger]:
@@ -171,7 +204,10 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
             break
         for name in revision.changed:
             if not name.startswith(_AT_HETZNER):
-                yield Danger(f"any `pulumi up --target` change to {name} will be reverted")
+                yield Danger(
+                    DangerKind.TARGETED_CHANGE,
+                    f"any `pulumi up --target` change to {name} will be reverted",
+                )
 
 
 def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
@@ -179,7 +215,10 @@ def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
         settings = plan.history.release_of(last).settings
         is_from_file = last.action == "rebuild" and not last.rollback_to
         if is_from_file and changes.difference(settings, plan.release.settings):
-            yield Danger("the settings of an unfinished `ops rebuild --from-file` will be reverted")
+            yield Danger(
+                DangerKind.UNFINISHED_REBUILD,
+                "the settings of an unfinished `ops rebuild --from-file` will be reverted",
+            )
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
@@ -203,7 +242,10 @@ def _returning_secrets(plan: Plan, live: Revision, paths: tuple[str, ...]) -> It
         if path.startswith(paths) and any(
             changes.value(old.settings, path) == new for old in earlier
         ):
-            yield Danger(f"{changes.short_name(path)} will return to an earlier value")
+            yield Danger(
+                DangerKind.EARLIER_SECRET,
+                f"{changes.short_name(path)} will return to an earlier value",
+            )
 
 
 def _new_values(live: Config, wanted: Config) -> Iterator[tuple[str, Any]]:
@@ -218,18 +260,22 @@ def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
     if not old.database:
         return
     if old.database != new.database:
-        yield Danger(f"the database will change from {old.database} to {new.database or 'none'}")
+        yield Danger(
+            DangerKind.OTHER_DATABASE,
+            f"the database will change from {old.database} to {new.database or 'none'}",
+        )
     old_direct, new_direct = (changes.value(one.settings, DIRECT_HOST) for one in (old, new))
     old_server, new_server = (one.database.partition("/")[0] for one in (old, new))
     if old_direct and new_direct and (old_direct == new_direct) != (old_server == new_server):
         yield Danger(
+            DangerKind.SPLIT_DATABASE,
             f"only one of the two database hosts will change: the application will use "
             f"{new_server}, but backups and migrations will use {new_direct}",
             Step(f"if the servers differ, change both honeydue:database.host and {DIRECT_HOST}"),
         )
 
 
-def _lost_protections(old: Release, new: Release) -> Iterator[str]:
+def _lost_protections(old: Release, new: Release) -> Iterator[Danger]:
     paths = {route.partition("/")[2] for route in old.routes | new.routes}
     reported = set()
     for address in sorted(f"{host}/{path}" for host in new.hosts for path in paths):
@@ -240,7 +286,7 @@ def _lost_protections(old: Release, new: Release) -> Iterator[str]:
             ):
                 if (route, lost) not in reported:
                     reported.add((route, lost))
-                    yield f"{address} will lose {lost}"
+                    yield Danger(DangerKind.LOST_PROTECTION, f"{address} will lose {lost}")
 
 
 def _protections(release: Release, address: str, service: str) -> set[str]:

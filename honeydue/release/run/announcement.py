@@ -23,8 +23,9 @@ def announce(plan: Plan) -> None:
         for one in alerts.unconfigured_warnings(plan.settings.config):
             pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
-    for text, step in () if operation.is_from_ops() else dangers(plan):
-        pulumi.log.warn(f"DANGER: {text}\n  {step or ''}".strip())
+    if not operation.is_from_ops():
+        for danger in dangers(plan):
+            pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative or ''}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
         is_frozen = drifted.kind in detection.WORKLOADS or not drifted.live
         condition = "" if is_frozen else ", unless your settings also change that object"

@@ -14,7 +14,7 @@ from honeydue.errors import OpsError
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import KEPT, Origin
-from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.dangers import DangerKind, dangers
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render, summarize
@@ -39,8 +39,14 @@ INFRASTRUCTURE: Final = {
 DERIVED: Final = {"images"}
 
 
-def texts(plan: Plan) -> list[str]:
-    return [danger.text for danger in dangers(plan)]
+def kinds(plan: Plan) -> list[DangerKind]:
+    return [danger.kind for danger in dangers(plan)]
+
+
+def only_danger(plan: Plan, kind: DangerKind) -> str:
+    """Assert that the plan has one danger, of this kind, and return its text."""
+    assert kinds(plan) == [kind]
+    return dangers(plan)[0].text
 
 
 def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
@@ -167,21 +173,22 @@ ALLOW: Final = [{"ipAllowList": {"sourceRange": ["198.51.100.0/24"]}}]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "expected"),
+    ("old", "new", "exposed"),
     [
-        ({GUARD: ALLOW}, {GUARD: PASSWORD}, ["admin.myhoneydue.com/ will lose its allow list"]),
-        (
-            {GUARD: [{**PASSWORD[0], "path": "/x"}]},
-            {},
-            ["admin.myhoneydue.com/x will lose its password"],
-        ),
+        ({GUARD: ALLOW}, {GUARD: PASSWORD}, ["admin.myhoneydue.com/"]),
+        ({GUARD: [{**PASSWORD[0], "path": "/x"}]}, {}, ["admin.myhoneydue.com/x"]),
         ({GUARD: [{**PASSWORD[0], "path": "/x"}]}, {GUARD: PASSWORD}, []),
         ({}, {"environment.POSTGRES_USER": "another"}, []),
     ],
 )
-def test_dangers(old: dict[str, Any], new: dict[str, Any], expected: list[str]) -> None:
+def test_a_route_that_loses_a_protection_is_dangerous(
+    old: dict[str, Any], new: dict[str, Any], exposed: list[str]
+) -> None:
     users = {"secrets.USERS": USERS}
-    assert texts(after(users | old).plan(edited(FIRST, users | new))) == expected
+    plan = after(users | old).plan(edited(FIRST, users | new))
+    assert kinds(plan) == [DangerKind.LOST_PROTECTION] * len(exposed)
+    for address, danger in zip(exposed, dangers(plan), strict=True):
+        assert address in danger.text.split()
 
 
 @pytest.mark.parametrize(
@@ -196,7 +203,7 @@ def test_the_two_database_hosts_must_change_together(
         return {"environment.DB_HOST": f"{pooled}.vendor.net", "database.directHost": direct_host}
 
     plan = after(hosts("pool1", "pg1")).plan(edited(FIRST, hosts(host, direct)))
-    assert ("only one of the two" in str(texts(plan))) == is_reported
+    assert (DangerKind.SPLIT_DATABASE in kinds(plan)) == is_reported
     assert ("FLUSHALL" in str(summarize(plan))) == (host != "pool1")
 
 
@@ -217,8 +224,8 @@ def test_scaling_that_the_settings_adopt_is_not_dangerous() -> None:
     assert str(danger.alternative).endswith("--path honeydue:services.worker.replicas 0")
     adopted = production.plan(edited(FIRST, {"services.worker.replicas": 0}))
     assert not dangers(adopted)
-    (text,) = texts(production.run(adopted, "fails halfway").plan_rollback())
-    assert "will be started again" in text
+    rollback = production.run(adopted, "fails halfway").plan_rollback()
+    assert "worker" in only_danger(rollback, DangerKind.RESUMED_SERVICE)
 
 
 def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
@@ -256,7 +263,7 @@ def test_a_routes_new_password_is_live_before_any_rollout() -> None:
     guarded = {GUARD: PASSWORD, "secrets.USERS": USERS}
     rotated = after(guarded).plan(edited(FIRST, {**guarded, "secrets.USERS": f"b{USERS}"}))
     plan = after(guarded).run(rotated, "fails").plan_rollback()
-    assert texts(plan) == ["secrets.USERS will return to an earlier value"]
+    assert "secrets.USERS" in only_danger(plan, DangerKind.EARLIER_SECRET)
 
 
 def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
@@ -309,8 +316,7 @@ def test_a_retry_is_compared_with_the_deployed_release_too() -> None:
     edits = {"environment.POSTGRES_DB": "restored"}
     failed = after({}).run(after({}).plan(edited(FIRST, edits)), "fails halfway")
     retry = failed.plan(edited(FIRST, edits))
-    (text,) = texts(retry)
-    assert text.endswith("/honeydue to db.vendor.net:5432/restored")
+    assert "db.vendor.net:5432/restored" in only_danger(retry, DangerKind.OTHER_DATABASE)
     assert retry.restarts == ["api", "worker"]
     assert "sample-" not in repr(retry.history)
 
@@ -343,7 +349,8 @@ def test_the_program_warns_of_a_danger_unless_ops_prints_it(
     monkeypatch.setattr("pulumi.log.warn", warnings.append)
     monkeypatch.setenv(operation.OPERATION, shown)
     announce(plan)
-    assert sum(texts(plan)[0] in warning for warning in warnings) == count
+    text = only_danger(plan, DangerKind.ROLLED_BACK_COMMIT)
+    assert sum(text in warning for warning in warnings) == count
 
 
 @pytest.mark.parametrize(
@@ -409,7 +416,9 @@ def test_reverting_another_clones_change_is_dangerous(
     found = dangers(production.plan(edited(FIRST, first | ours)))
     assert bool(found) == is_stale
     for danger in found:
-        assert danger.text.endswith("runner@ci has applied a change in revision 2")
+        assert danger.kind is DangerKind.STALE_FILE
+        assert "runner@ci" in danger.text
+        assert "revision 2" in danger.text
         assert str(danger.alternative).endswith("git pull --autostash")
     assert not dangers(production.plan(edited(FIRST, first), CI)), "it is that clone's own change"
     pulled = production.run(
@@ -422,7 +431,7 @@ def test_restoring_the_earlier_name_of_a_secret_is_not_dangerous() -> None:
     production = after({"secrets.OLD": "the-same-value"}, {"secrets.NEW": "the-same-value"})
     assert not dangers(production.plan_rollback())
     production = after({"secrets.OLD": "a-revoked-value"}, {"secrets.NEW": "another-value"})
-    assert texts(production.plan_rollback()) == ["secrets.OLD will return to an earlier value"]
+    assert "secrets.OLD" in only_danger(production.plan_rollback(), DangerKind.EARLIER_SECRET)
 
 
 def test_after_a_hotfix_a_rollback_skips_the_commit_of_a_killed_rollback() -> None:
@@ -457,6 +466,6 @@ def test_a_paused_job_is_never_resumed_without_consent() -> None:
 
     plan = production.plan(edited(edited(FIRST, job), {"services.digest.suspend": True}))
     assert plan.deploys
-    assert (texts(plan), plan.restarts) == ([], [])
-    (text,) = texts(production.run(plan).plan_rollback())
-    assert "digest was paused" in text
+    assert (dangers(plan), plan.restarts) == ([], [])
+    rollback = production.run(plan).plan_rollback()
+    assert "digest" in only_danger(rollback, DangerKind.RESUMED_SERVICE)
