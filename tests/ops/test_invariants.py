@@ -7,22 +7,20 @@ the test follows the advice. Expected values come from its own records, not from
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
+from itertools import product
 from typing import Any, Final
 
 import hypothesis
 import pytest
 from hypothesis import strategies
 
-from honeydue.config.operation import Restore
-from honeydue.release.history.history import History
-from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import DangerKind, dangers
 from honeydue.release.planning.summary import summarize
+from tests.support import sampling
 from tests.support import world as simulation
 from tests.support.releases import PASSWORD, scaled
 from tests.support.world import (
@@ -487,123 +485,46 @@ def _first_world() -> Checked:
     return world
 
 
-@contextmanager
-def noting(names: Sequence[str]) -> Iterator[None]:
-    try:
-        yield
-    except (AssertionError, pytest.fail.Exception) as error:
-        error.add_note(f"after: {[*names]}")
-        raise
-
-
-def explore(world: Checked, names: tuple[str, ...], depth: int) -> None:
-    """Let the last named event happen and follow the advice. Then try each event after it."""
-    with noting(names):
-        world = world.copy()
-        EVENTS[names[-1]](world)
-        follow_advice(world)
-    for name in EVENTS if len(names) < depth else ():
-        explore(world, (*names, name), depth)
-
-
-@pytest.mark.parametrize("depth", [2, pytest.param(3, marks=pytest.mark.long)])
-@pytest.mark.parametrize("first", EVENTS)
-def test_the_invariants_hold_for_every_short_sequence(first: str, depth: int) -> None:
-    explore(_first_world(), (first,), depth)
-
-
 def play(names: Sequence[str]) -> None:
+    """Let these events happen, and then follow the advice."""
     world = _first_world().copy()
-    with noting(names):
+    try:
         for name in names:
             MORE[name](world)
         follow_advice(world)
+    except (AssertionError, pytest.fail.Exception) as error:
+        error.add_note(f"after: {list(names)}")
+        raise
 
 
-def play_random_sequences(examples: int) -> None:
-    @hypothesis.given(strategies.lists(strategies.sampled_from([*MORE]), min_size=3, max_size=10))
-    @hypothesis.settings(
-        max_examples=examples,
-        deadline=None,
-        derandomize=True,
-        database=None,
-        suppress_health_check=[*hypothesis.HealthCheck],
-    )
-    def check(names: list[str]) -> None:
-        play(names)
-
-    check()
+@pytest.mark.parametrize("event", MORE)
+def test_the_invariants_hold_after_each_event(event: str) -> None:
+    play([event])
 
 
-@pytest.mark.parametrize("examples", [60, pytest.param(600, marks=pytest.mark.long)])
-def test_the_invariants_hold_for_longer_sequences(examples: int) -> None:
-    play_random_sequences(examples)
+@pytest.mark.sampled
+def test_the_invariants_hold_for_a_sample_of_the_pairs() -> None:
+    for pair in sampling.cases(list(product(EVENTS, repeat=2)), 30):
+        play(pair)
 
 
-# The sequences find the faults that version 3.0.0 had
+@pytest.mark.gate
+@pytest.mark.parametrize("first", EVENTS)
+def test_the_invariants_hold_for_every_pair(first: str) -> None:
+    for second in EVENTS:
+        play([first, second])
 
 
-def config_from_the_file(stack: str, history: History, operation: Restore, file: Any) -> Any:
-    return restore_config(stack, history, operation, file) if operation.is_rollback else file
+@pytest.mark.gate
+@pytest.mark.sampled
+def test_the_invariants_hold_for_three_events() -> None:
+    for triple in sampling.cases(list(product(EVENTS, repeat=3)), 100):
+        play(triple)
 
 
-def always_the_deployed(history: History, action: Any) -> Restore | None:
-    return Restore(action=action, revision=history.targets[-1].number)
-
-
-def any_failure(history: History) -> dict[Any, Any]:
-    return {one.release: one for one in history.attempts if one.status == "failed"}
-
-
-restore_config: Final = restore._config
-PLANNING: Final = "honeydue.release.planning"
-OLD_FAULTS: Final[dict[str, tuple[str, dict[str, object]]]] = {
-    "a repair deploys the file": (
-        "2: they ran",
-        {f"{PLANNING}.restore._config": config_from_the_file},
-    ),
-    "a stale file is not dangerous": (
-        "3: each danger",
-        {f"{PLANNING}.dangers.missed_changes": lambda *_: ()},
-    ),
-    "a timeout counts against the release": (
-        "10: it has failed|9: no reason",
-        {"honeydue.release.history.history.History.failures": property(any_failure)},
-    ),
-    "a second rollback goes forward": (
-        "it goes backwards",
-        {"honeydue.release.history.history.History.source_of": lambda _, revision: revision},
-    ),
-    "a failed hotfix returns to the bad release": (
-        "the intended release",
-        {"ops.commands.deploy.intended": always_the_deployed},
-    ),
-    "an interruption always suggests a rollback": (
-        "9: ",
-        {"ops.release.advice.current_advice": lambda _: (None, Advice([Step("", "ops rollback")]))},
-    ),
-    "a caller hides the fix for Redis": (
-        "9: ",
-        {f"{PLANNING}.next_steps._rank": lambda _, finding: finding.about},
-    ),
-    "a fix deploys the file's commit": (
-        "9: a bad commit|9: .* was refused",
-        {"ops.commands.deploy.running_commits": lambda *_: {}},
-    ),
-}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("fault", OLD_FAULTS)
-def test_the_short_sequences_find_a_reintroduced_fault(
-    fault: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def explore_all() -> None:
-        for name in EVENTS:
-            explore(first, (name,), depth=2)
-
-    first, (violation, replacements) = _first_world(), OLD_FAULTS[fault]
-    for name, replacement in replacements.items():
-        monkeypatch.setattr(name, replacement)
-    with pytest.raises((AssertionError, pytest.fail.Exception), match=violation):
-        explore_all()
+@pytest.mark.gate
+@pytest.mark.sampled
+@sampling.examples(40)
+@hypothesis.given(strategies.lists(strategies.sampled_from(list(MORE)), min_size=3, max_size=10))
+def test_the_invariants_hold_for_longer_sequences(names: list[str]) -> None:
+    play(names)

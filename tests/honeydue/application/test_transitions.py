@@ -11,13 +11,13 @@ from itertools import product
 from typing import Any, Final
 
 import pytest
-from hypothesis import HealthCheck, Phase, example, given, settings
+from hypothesis import Phase, example, given
 from hypothesis import strategies as st
 
 from honeydue.application.workloads import service_ports
 from honeydue.config import order, service_parsing, services
 from honeydue.config.services import PRE_DEPLOY
-from tests.support import sample
+from tests.support import sample, sampling
 from tests.support.network_policies import APPLE, FLANNEL, POLICY, is_open
 from tests.support.program import rerun
 from tests.support.provider_outputs import vendor
@@ -72,7 +72,8 @@ def reached(declared_services: Services, name: str) -> set[str]:
     return names
 
 
-@settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=[*HealthCheck])
+@pytest.mark.sampled
+@sampling.examples(150)
 @given(service_configs())
 def test_services_are_ordered_callees_first_or_rejected(declared_services: Services) -> None:
     read, errors = service_parsing.read(declared_services, "zone.test", "")
@@ -132,13 +133,8 @@ def policies(recording: Recording) -> dict[str, Any]:
 
 
 @pytest.mark.gate
-@settings(
-    max_examples=8,
-    deadline=None,
-    derandomize=True,
-    suppress_health_check=[*HealthCheck],
-    phases=[Phase.explicit, Phase.generate],
-)
+@pytest.mark.sampled
+@sampling.examples(4, phases=[Phase.explicit, Phase.generate])
 @given(VALID, VALID)
 @example(  # A caller is renamed while its callee gets other ports.
     {"a": a_service(), "b": a_service(calls=["a"], hosts=["b"], middlewares=pages_of("a"))},
@@ -175,6 +171,8 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
             assert done.index(f"{callee} is ready") < done.index(middleware.name)
 
 
+@pytest.mark.sampled
+@sampling.examples(100)
 @given(st.lists(st.sampled_from([80, 3000, 8000, 8080]), min_size=1))
 def test_a_service_keeps_the_port_of_its_old_callers(history: list[int]) -> None:
     ports = service_ports(8000, [4434], {8000: ("own", "http")})

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import cycle
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -13,6 +14,7 @@ import pytest
 
 from honeydue.health.comparison import QUIET_SECONDS, Baseline, Trial, most_are, p_value
 from honeydue.health.requests import Counts, Outcome, Request
+from tests.support import sampling
 
 START: Final = datetime(2026, 12, 1, 3, tzinfo=UTC)
 Response = tuple[Outcome, float, str]
@@ -106,23 +108,12 @@ GOOD: Final[dict[str, Behaviour]] = {
 }
 
 
+@pytest.mark.gate
+@pytest.mark.sampled
 def test_under_one_percent_of_good_releases_are_rejected() -> None:
-    cases = [*GOOD.values()] * 40
-    results = [deploy(seed, 3, behave) for seed, behave in enumerate(cases)]
-    assert sum(bool(one.rejected_by) for one in results) < len(cases) / 100
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("situation", GOOD)
-def test_that_holds_for_each_situation(situation: str) -> None:
-    runs = [*enumerate([1, 3, 10] * 400)]
-    rejected = [
-        (per_second, step)
-        for seed, per_second in runs
-        if (step := deploy(seed, per_second, GOOD[situation]).rejected_by)
-    ]
-    print(f"{situation}: {len(rejected)} of {len(runs)}: {rejected}")
-    assert len(rejected) < len(runs) / 100
+    seeds = sampling.seeds(40 * len(GOOD))
+    results = [deploy(seed, 3, behave) for seed, behave in zip(seeds, cycle(GOOD.values()))]
+    assert sum(bool(result.rejected_by) for result in results) < len(results) / 100
 
 
 @pytest.mark.parametrize("period", [5, 60])

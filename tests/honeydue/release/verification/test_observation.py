@@ -12,7 +12,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod, Secret
@@ -24,6 +24,7 @@ from honeydue.kubernetes.manifests import encoded, labels
 from honeydue.local.waiting import no_report
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification.observation import Verification
+from tests.support import sampling
 from tests.support.fake_cluster import typed
 from tests.support.releases import FIRST, Production, after, edited
 
@@ -172,12 +173,8 @@ RESPONSES = st.tuples(st.sampled_from(["ok", "failed", "refused"]), st.just(0), 
 FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
 
 
-@settings(
-    max_examples=40,
-    deadline=None,
-    derandomize=True,
-    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
-)
+@pytest.mark.sampled
+@sampling.examples(40)
 @given(
     world=st.builds(
         World,
