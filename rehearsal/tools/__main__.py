@@ -13,7 +13,7 @@ from rehearsal.tools import binaries, pulumi
 try:
     with waiting("Downloading or building the test tools (first run only)"):
         wants_all = "all" in sys.argv
-        more = (*binaries.IMAGES, binaries.WORKFLOWS) if wants_all else ()
+        more = (*binaries.IMAGES, *binaries.TESTS) if wants_all else ()
         home = Home.current()
         pulumi.install(home, *binaries.PRODUCTION, *more)
         pulumi.install_plugins(home, variables(home), build=wants_all)

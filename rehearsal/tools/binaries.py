@@ -97,7 +97,9 @@ IMAGES: Final = (REGISTRY, BUILDKITD, DNS, POLICIES)
 
 WORKFLOWS: Final = Packages("workflows", ("act", "actionlint"), ("act", "actionlint"))
 PYTHON: Final = Packages("python", ("python=3.14",), ("python3.14",))
-"""WORKFLOWS and PYTHON are used only by tests."""
+MINIFLUX: Final = GoProgram("miniflux", WRAPPERS / "miniflux", "miniflux.app/v2")
+TESTS: Final = (WORKFLOWS, PYTHON, MINIFLUX)
+"""The tools that only tests use."""
 
 OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, DNS, WORKFLOWS, GO, PYTHON)
 RELEASES: Final = (PULUMI_RELEASE, *KUBERNETES.releases, *DNS.releases)

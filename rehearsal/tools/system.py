@@ -39,7 +39,6 @@ PACKAGES: Final = {
         "debootstrap": "debootstrap",  # for the test of the Mac's container
         "/lib/systemd/systemd-networkd": "systemd",  # tests a late network interface
     },
-    "browser": {"chromium": "chromium"},
 }
 """For each use, the required binaries and the Debian packages that provide them."""
 

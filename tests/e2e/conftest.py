@@ -1,60 +1,42 @@
-"""Gives each test file its own rehearsal, and replaces it after a failed test.
+"""Runs each file as one scenario: its tests are steps that share a rehearsal, in their order.
 
-A file or a test selects its setup with `pytest.mark.production(setup=…)`; see setups.py. Every
-test must pass on a new rehearsal, and after the earlier tests of its file.
+A file selects the production that it starts from with `pytest.mark.production(setup=…)`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 import pytest
 
-from rehearsal import serve
-from rehearsal.home import Home
-from tests.e2e.setups import Setup, one_node
 from tests.support.operator import Operator
 from tests.support.user import User
 
 
-class Rehearsals:
-    """Runs at most one rehearsal, and reuses it for consecutive tests with the same setup."""
-
-    def __init__(self, folders: pytest.TempPathFactory) -> None:
-        self._folders = folders
-        self._operator: Operator | None = None
-        self._setup: Setup | None = None
-
-    def get(self, setup: Setup) -> Operator:
-        if self._operator and self._setup is setup and serve.serving(Home(self._operator.home)):
-            return self._operator
-        self.discard()
-        self._operator = Operator.in_folder(self._folders.mktemp("e2e"))
-        setup(self._operator)
-        self._setup = setup
-        return self._operator
-
-    def discard(self) -> None:
-        if self._operator:
-            self._operator.rehearsal("reset")
-        self._operator = self._setup = None
+class Scenario(NamedTuple):
+    operator: Operator
+    earlier_failures: int
+    """How many tests of other files had failed when this scenario began."""
 
 
 @pytest.fixture(scope="module")
-def rehearsals(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rehearsals]:
-    rehearsals = Rehearsals(tmp_path_factory)
-    yield rehearsals
-    rehearsals.discard()
+def scenario(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Scenario]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("e2e"))
+    try:
+        request.node.get_closest_marker("production").kwargs["setup"](operator)
+        yield Scenario(operator, request.session.testsfailed)
+    finally:
+        operator.rehearsal("reset")
 
 
 @pytest.fixture
-def operator(rehearsals: Rehearsals, request: pytest.FixtureRequest) -> Iterator[Operator]:
-    """Yield the operator of a rehearsal in which no test has failed."""
-    marker = request.node.get_closest_marker("production")
-    failures = request.session.testsfailed
-    yield rehearsals.get(marker.kwargs["setup"] if marker else one_node)
-    if request.session.testsfailed > failures:
-        rehearsals.discard()
+def operator(scenario: Scenario, request: pytest.FixtureRequest) -> Operator:
+    if request.session.testsfailed > scenario.earlier_failures:
+        pytest.skip("an earlier step of this scenario failed")
+    return scenario.operator
 
 
 @pytest.fixture

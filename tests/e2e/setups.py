@@ -1,17 +1,11 @@
-"""The productions that end-to-end tests start from. Each setup deploys one in a new checkout."""
+"""The parts of the productions that the scenarios start from."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from typing import Final
 
-from honeydue.diagnostics import urls
-from tests.support.actions import change
 from tests.support.operator import Operator
-
-Setup = Callable[[Operator], None]
 
 SHORT_WAITS: Final = {
     "honeydue.application.rollout.FAILURE_SECONDS": 6,
@@ -37,50 +31,18 @@ def shorten_waits(operator: Operator) -> None:
         set_constant(operator, path, seconds)
 
 
-@contextmanager
-def expecting_a_failing_url(operator: Operator) -> Iterator[None]:
-    """Do not retry a URL for half a minute while the block runs."""
-    path = "honeydue.diagnostics.urls.TIMEOUT_SECONDS"
-    set_constant(operator, path, 6)
-    yield
-    set_constant(operator, path, urls.TIMEOUT_SECONDS)
+def keep_one_node(operator: Operator, **fields: str) -> None:
+    """Remove all nodes but the first from the stack file, and give it these fields."""
+    nodes = [{"name": "honeydue-1", **fields}]
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
 
 
-def shrink(operator: Operator, *, api_replicas: int = 1) -> None:
-    """Configure one node and few pods."""
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
-    change(operator, {"api": {"replicas": api_replicas}, "admin": {"replicas": 1}})
-
-
-def rehearse(operator: Operator, *options: str, **shell: str) -> None:
-    """Run what `make rehearse` runs, and keep its output for `rehearsal_output`."""
-    result = operator.rehearsal(*options, **shell)
+def rehearse(operator: Operator, *options: str) -> None:
+    """Run what `make rehearse` runs."""
+    result = operator.rehearsal(*options)
     assert result.code == 0, result.text
-    (operator.checkout / "rehearse.log").write_text(result.out)
-
-
-def rehearsal_output(operator: Operator) -> str:
-    return (operator.checkout / "rehearse.log").read_text()
 
 
 def three_nodes(operator: Operator) -> None:
     shorten_waits(operator)
     operator.up()
-
-
-def one_node(operator: Operator, *, api_replicas: int = 1) -> None:
-    shrink(operator, api_replicas=api_replicas)
-    shorten_waits(operator)
-    operator.up()
-
-
-def one_large_node(operator: Operator, *, api_replicas: int = 1) -> None:
-    """Deploy one node that has enough memory for additional services and their rollouts."""
-    nodes = [{"name": "honeydue-1", "serverType": "cx43"}]
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
-    one_node(operator, api_replicas=api_replicas)
-
-
-def one_node_with_a_migration(operator: Operator) -> None:
-    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
-    one_node(operator)

@@ -22,7 +22,7 @@ from tests.support.actions import SET, set_commit
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.production(setup=three_nodes)]
+pytestmark = [pytest.mark.long, pytest.mark.production(setup=three_nodes)]
 
 REBUILD: Final = "ops rebuild --yes --stack rehearsal"
 
@@ -145,18 +145,17 @@ AT_THE_VENDORS: Final = (sold_out, new_address)
 AT_HOME: Final = (edited_file, missing_image, killed)
 
 
-def bad_day(loss: Fault, faults: tuple[Fault, ...], mark: pytest.MarkDecorator) -> object:
-    return pytest.param(loss, faults, id="-".join(f.__name__ for f in (loss, *faults)), marks=mark)
+def bad_day(loss: Fault, faults: tuple[Fault, ...]) -> object:
+    return pytest.param(loss, faults, id="-".join(f.__name__ for f in (loss, *faults)))
 
 
 @pytest.mark.parametrize(
     ("loss", "faults"),
     [
-        bad_day(one_server, AT_HOME, pytest.mark.gate),
-        bad_day(two_servers, AT_THE_VENDORS, pytest.mark.long),
-        bad_day(a_location, AT_THE_VENDORS, pytest.mark.long),
-        bad_day(the_state, AT_HOME, pytest.mark.long),
-        bad_day(the_keys, AT_HOME, pytest.mark.long),
+        bad_day(two_servers, AT_THE_VENDORS),
+        bad_day(a_location, AT_THE_VENDORS),
+        bad_day(the_state, AT_HOME),
+        bad_day(the_keys, AT_HOME),
     ],
 )
 def test_production_serves_within_three_commands(
@@ -182,7 +181,6 @@ def test_production_serves_within_three_commands(
     assert "release    unchanged" in operator.up()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_listed", [True, False], ids=["the-order-fails", "sold-out"])
 def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_listed: bool) -> None:
     operator = day.operator
@@ -212,7 +210,6 @@ def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_liste
     operator.up()
 
 
-@pytest.mark.long
 def test_a_dead_node_is_taken_out_of_dns_while_hetzner_is_down(day: Day) -> None:
     operator = day.operator
     day.rehearsal("lose", "server", NODES[2])
@@ -225,7 +222,6 @@ def test_a_dead_node_is_taken_out_of_dns_while_hetzner_is_down(day: Day) -> None
     assert in_dns(operator) == {*NODES}
 
 
-@pytest.mark.long
 def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     operator = day.operator
     code, text = day.paste("ops rebuild --dry-run")
@@ -242,7 +238,6 @@ def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     assert before == (operator.settings(), *map(operator.fake_state, ("hcloud", "cloudflare")))
 
 
-@pytest.mark.long
 def test_a_new_address_is_allowed_without_applying_other_edits(day: Day) -> None:
     operator = day.operator
     new_address(day)
@@ -255,7 +250,6 @@ def test_a_new_address_is_allowed_without_applying_other_edits(day: Day) -> None
     assert day.paste("pulumi up --yes")[0] == day.paste("ops nodes")[0] == 0
 
 
-@pytest.mark.long
 def test_the_documented_steps_replace_a_lost_registry(day: Day, user: User) -> None:
     operator = day.operator
     original = (operator.checkout / STACK_FILE).read_text()

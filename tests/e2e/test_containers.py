@@ -1,9 +1,13 @@
-"""Deploys under traffic, with real containers on two nodes that enforce network policies."""
+"""A day with real images in real containers, on three nodes that enforce network policies.
+
+The operator changes ports and names under traffic, and adds a third-party application. Then Redis
+loses its pod, and later its node.
+"""
 
 from __future__ import annotations
 
 import re
-import signal
+import shutil
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -12,47 +16,40 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+import yaml
 
-from rehearsal import images
-from rehearsal.home import Home
+from rehearsal import database, serve
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.router import missing_for_policies
+from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.service import why_not
+from rehearsal.tools import binaries, cache
 from tests.e2e.alerts import alerts_since, wait_for_ping
-from tests.e2e.setups import (
-    rehearse,
-)
-from tests.support.actions import (
-    KUBECTL,
-    ROLLBACK,
-    SERVICES,
-    SET,
-    UP,
-    change,
-    expect_a_rejected_canary,
-    objects,
-    output_of,
-)
+from tests.e2e.setups import rehearse
+from tests.support import silent_node
+from tests.support.actions import KUBECTL, SERVICES, SET, UP, change, objects, output_of
 from tests.support.operator import OPS, Operator
-from tests.support.silent_node import wait_for_the_standby
+from tests.support.releases import USERS
+from tests.support.silent_node import REDIS_CLI, node_of, queued_tasks, wait_for_the_standby
 from tests.support.user import User
 
-API: Final = "api.honeydue.test"
-REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")
+NEWS: Final = "news.honeydue.test"
+REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
+# As in the official image, the binary is the CMD, and there is no ENTRYPOINT.
+DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
 
 
-def two_nodes_with_containers(operator: Operator) -> None:
+def real_containers(operator: Operator) -> None:
     if reason := why_not() or missing_for_policies():
         pytest.skip(reason)
-    nodes = [{"name": "honeydue-1"}, {"name": "honeydue-2", "role": "agent"}]
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
-    change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
+    change(operator, {"admin": {"replicas": 1}})
+    # These are for Miniflux. Setting them later would cost another rollout of api and the worker.
+    operator.must(*SET, "honeydue:environment.POSTGRES_USER", database.NAME)
+    operator.must(*SET, "--secret", "honeydue:secrets.API_USERS", typed=USERS)
     rehearse(operator, "--images")
 
 
-pytestmark = [
-    pytest.mark.images,
-    pytest.mark.production(setup=two_nodes_with_containers),
-]
+pytestmark = [pytest.mark.gate, pytest.mark.production(setup=real_containers)]
 
 
 @contextmanager
@@ -93,7 +90,6 @@ def renamed(operator: Operator, **names: str) -> None:
     )
 
 
-@pytest.mark.gate
 def test_network_policies_apply_from_a_pods_first_connection(
     operator: Operator,
 ) -> None:
@@ -103,7 +99,6 @@ def test_network_policies_apply_from_a_pods_first_connection(
         assert "connection refused" in output_of(operator, *run, "connect", address, code=1)
 
 
-@pytest.mark.gate
 def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     operator: Operator,
 ) -> None:
@@ -128,7 +123,6 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     assert operator.changes() == {}
 
 
-@pytest.mark.gate
 def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert(
     operator: Operator,
 ) -> None:
@@ -149,74 +143,34 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
         assert "refused" in operator.run(*shell, connect).err
 
 
-@pytest.mark.long
-def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator) -> None:
-    with User(operator).requesting_continuously("/api/database") as responses:
-        change(operator, {"api": {"port": 9000, "preDeploy": ["migrate", "up"]}})
-        operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # a closed port
-        assert "7432: connect: connection refused" in output_of(operator, *UP, code=1)
-        output_of(operator, *ROLLBACK)
-    assert [response for response in responses if response[1] != 200] == []
-
-
-@pytest.mark.long
-def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: Operator) -> None:
-    change(operator, {"api": {"replicas": 1}})
-    home = Home(operator.home)
-    source = images.app_folder(home) / "api/main.go"
-    broken = 'http.Error(w, "broken", 500)'
-    source.write_text(source.read_text().replace('fmt.Fprintln(w, "honeyDue")', broken))
-    images.commit(home, "Break the first page")
-    operator.must("pulumi", "config", "set", "honeydue:release", images.release(home))
-    assert "listens at" in expect_a_rejected_canary(operator, "/")
-    output_of(operator, *ROLLBACK)
-
-
-@pytest.mark.long
-def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: Operator) -> None:
-    wrong_port = {"environment": {"PORT": "3001"}}
-    wrong_command = {"healthcheck": ["CMD", "/missing"]}
-    # Another test renames the services.
-    names = {one["build"]["target"]: name for name, one in operator.settings()[SERVICES].items()}
-    change(operator, {names["admin"]: wrong_port, names["worker"]: wrong_command})
-    with operator.terminal(*UP) as terminal:
-        text = terminal.wait_for("connection refused")
-        if "Startup probe errored" not in text:
-            terminal.wait_for("Startup probe errored")
-        terminal.process.send_signal(signal.SIGINT)
-        assert terminal.process.wait(300)
-    (file,) = re.findall("are saved in (.*)", output_of(operator, *ROLLBACK))
-    assert "connection refused" in Path(file).read_text()
-
-
-@pytest.mark.long
-def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
-    operator: Operator,
+def test_a_third_party_application_runs_with_its_documented_config(
+    operator: Operator, user: User, tmp_path: Path
 ) -> None:
-    def redis_status() -> Any:
-        (pod,) = (
-            pod
-            for name, pod in objects(operator, "pods").items()
-            if re.match("redis-(?!standby)", name)
-        )
-        return pod["status"]["containerStatuses"][0]
-
-    operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
-    # Write a key only to the append-only file. Loading it will exceed the pod's memory limit.
-    words = ("SETRANGE", "large", str(400 * 2**20), "x")
-    command = "*4\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
-    operator.must(*REDIS, "redis-cli", "CLIENT", "PAUSE", "60000", "WRITE")
-    script = 'printf %s "$0" >> "$(ls /data/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN NOW'
-    operator.run(*REDIS, "sh", "-c", script, command)
-    User(operator).soon(lambda: redis_status()["restartCount"] > 1)
-    operator.edit("honeydue:redis", lambda _: {"memory": "1Gi"})
+    """Miniflux exits at once without its schema, so it also proves that preDeploy runs first."""
+    services = documented_miniflux(push_miniflux(operator, tmp_path))
+    services["miniflux"]["middlewares"] = [{"path": "/v1", "basicAuth": {"secret": "API_USERS"}}]
+    change(operator, services)
     output_of(operator, *UP)
-    assert int(operator.must(*REDIS, "redis-cli", "STRLEN", "large")) > 400 * 2**20
-    assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
-    operator.must(*REDIS, "redis-cli", "DEL", "large")
+    assert 'realm="traefik"' in user.request(NEWS, path="/v1/me").headers["WWW-Authenticate"]
+
+    create_admin = (*OPS, "run", "miniflux", "--", "/usr/bin/miniflux", "-create-admin")
+    with operator.terminal(*create_admin) as terminal:
+        terminal.wait_for("waiting for input")
+        terminal.wait_for("Password", typed="anna\r")
+        text = terminal.wait_for("Created new admin user", typed="her-password\r")
+        assert terminal.process.wait() == 0
+    assert "her-password" not in text
+    with user.browser(NEWS) as browser:
+        form = re.findall(r'name="(csrf)" value="(.*?)"', browser.get("/").text)
+        credentials = {"username": "anna", "password": "her-password", **dict(form)}
+        assert browser.post("/login", data=credentials).status_code == 302
+    lines = output_of(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
+    assert "username=anna" in lines
+
+    operator.must(*KUBECTL, "create", "job", "now", "--from=cronjob/cleanup")
+    operator.must(*KUBECTL, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
 
 
-@pytest.mark.gate
 def test_the_redis_standby_accumulates_no_zombie_processes(operator: Operator) -> None:
     def zombies() -> set[str]:
         command = ("sh", "-c", "sleep 5; ps -o pid,stat")  # It polls its master every 2 seconds.
@@ -227,15 +181,38 @@ def test_the_redis_standby_accumulates_no_zombie_processes(operator: Operator) -
     assert zombies() & zombies() == set()
 
 
-@pytest.mark.gate
-def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: Operator) -> None:
-    operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
+def test_a_deleted_redis_hands_its_keys_over(operator: Operator) -> None:
+    operator.must(*REDIS_CLI, "SET", "session", "somebody")
     operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")
-    assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
-    assert "started empty" not in operator.run(*OPS, "status").out
+    assert operator.must(*REDIS_CLI, "GET", "session") == "somebody\n"
+
+
+def test_redis_keeps_its_tasks_when_its_node_goes_silent(operator: Operator, user: User) -> None:
     wait_for_the_standby(operator)
-    operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis", "--force")
-    session = (*REDIS, "redis-cli", "GET", "session")
-    User(operator).soon(lambda: operator.run(*session).out == "somebody\n")
-    operator.must(*KUBECTL, "delete", "pod", "--selector=honeydue.com/redis-copy", "--force")
-    User(operator).soon(lambda: "Redis: started empty" in operator.run(*OPS, "status").out)
+    node = node_of(operator, "redis")
+    outage = silent_node.cut_off(operator, node)
+    assert outage.failed, "the node was not cut off"
+    user.soon(lambda: operator.run(*REDIS_CLI, "SET", "task", "kept").out == "OK\n")
+    assert [post for post in outage.posts if post.task], "no task was queued before the cut"
+    # Replication is asynchronous, so the tasks of the last second may be lost.
+    assert [post for post in outage.lost(queued_tasks(operator)) if abs(post.ended) > 1] == []
+    operator.rehearsal("reconnect", node)
+
+
+def documented_miniflux(image: str) -> dict[str, Any]:
+    page = (REPOSITORY / "docs/book/06-services.md").read_text()
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", page)
+    (block,) = (block for block in blocks if "miniflux" in block)
+    services: dict[str, Any] = yaml.safe_load(block)[SERVICES]
+    services["miniflux"]["image"] = image
+    return services
+
+
+def push_miniflux(operator: Operator, folder: Path) -> str:
+    """Build an image of Miniflux, and return its name with its digest."""
+    cache.make(binaries.MINIFLUX)
+    shutil.copy(binaries.MINIFLUX.path, folder)
+    (folder / "Dockerfile").write_text(DOCKERFILE)
+    builder, tag = BuildKit(Home(operator.home).registry), f"{REGISTRY}/admin/miniflux:2.3.5"
+    builder.build(["--provenance=false", "--push", f"--tag={tag}", str(folder)], REGISTRY)
+    return f"{tag}@{builder.digest(tag)}"

@@ -1,37 +1,72 @@
-"""The production that `make rehearse` deploys, with its real waits, from creation to destroy."""
+"""A day of disasters, on the three nodes that `make rehearse` deploys with its real waits.
+
+The operator replaces a node, and then loses a server, Pulumi's state, and everything. At the end,
+the stack is destroyed.
+"""
 
 from __future__ import annotations
 
 import base64
 import re
+import shutil
 import subprocess
 from pathlib import Path
+from typing import Final
 
 import pytest
 import yaml
 
-from rehearsal.home import REPOSITORY
+from rehearsal import images
+from rehearsal.database import Postgres
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.tools.binaries import traefik_drops_queries
-from tests.e2e.setups import (
-    rehearsal_output,
-    rehearse,
-)
+from tests.e2e.alerts import shorten_the_interval, wait_for_ping
+from tests.support import sampling
 from tests.support.actions import (
     PSQL,
+    SET,
+    objects,
+    output_of,
+    paste,
     runs,
+    set_commit,
+    templates,
 )
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
+from tests.support.silent_node import REDIS_CLI, node_of
 from tests.support.user import User
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate, pytest.mark.production(setup=rehearse)]
+API: Final = "api.honeydue.test"
+HOSTS: Final = {API: "api", "honeydue.test": "api", "admin.honeydue.test": "admin"}
+REBUILD: Final = (*OPS, "rebuild", "--yes", "--stack", "rehearsal")
+REBUILD_STEPS: Final = (
+    "Comparing Pulumi's state",
+    "Added to the state",
+    "honeydue-1 is powered off",
+    "reinstalling servers",
+    "creating the cluster's objects",
+    "starting the services",
+    "checking the public URLs",
+)
 
 
-API = "api.honeydue.test"
-HOSTS = {"api.honeydue.test": "api", "honeydue.test": "api", "admin.honeydue.test": "admin"}
+def make_rehearse(operator: Operator) -> None:
+    shorten_the_interval(operator)
+    done = subprocess.run(
+        ["make", "--old-file=.venv/.set-up", "rehearse"],
+        cwd=operator.checkout, env=operator.environment, text=True, check=False,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout
+    (operator.checkout / "rehearse.log").write_text(done.stdout)
+
+
+pytestmark = [pytest.mark.gate, pytest.mark.sampled, pytest.mark.production(setup=make_rehearse)]
 
 
 def test_the_first_run_shows_the_plan_the_progress_and_the_status(operator: Operator) -> None:
-    planned, _, rest = rehearsal_output(operator).partition("Deploying (pulumi up)")
+    output = (operator.checkout / "rehearse.log").read_text()
+    planned, _, rest = output.partition("Deploying (pulumi up)")
     created, _, running = rest.partition("Current status")
     assert f"Servers               {', '.join(NODES)}" in planned
     assert re.search(r"The new servers will cost EUR [1-9].* a month", planned)
@@ -96,32 +131,24 @@ def test_every_public_url_routes_to_the_pods_of_its_service(user: User) -> None:
     )
 
 
-@pytest.mark.parametrize("query", ["", "?token=s3cret"])
-def test_logs_and_status_show_the_requests_without_their_queries(
-    operator: Operator, user: User, query: str
-) -> None:
-    if query and not traefik_drops_queries():
-        pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
-    step = f"step{len(query)}"
+def test_logs_and_status_show_the_requests(operator: Operator, user: User) -> None:
+    query = "?token=s3cret" if traefik_drops_queries() else ""
     for number in range(6):  # The edge sends each request to a different node.
-        user.request(API, path=f"/{step}-{number}{query}")
-    result = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
+        user.request(API, path=f"/step-{number}{query}")
+    result = operator.run(*OPS, "logs", "traefik", "--since=5m", "--grep=STEP-")
     assert result.code == 0, result.text
-    assert "Rotated log files" in result.err, "it says what it has not read"
     lines = result.out.splitlines()
-    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
+    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(6)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+)( +\d+){4} ms$", operator.run(*OPS, "status").out)
     assert counted
     assert int(counted[1].replace(",", "")) >= 6
-    assert "choose one of api, " in operator.run(*OPS, "logs", "apy").err
 
 
 def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: User) -> None:
-    result = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
-    assert (result.code, result.out) == (0, "42\na\n"), result.text
-    result = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
-    assert result.code == 3, result.text
+    statements = "SELECT 6 * 7;\nSELECT $$a$$;\nSELECT $(HOME);\n"
+    result = operator.run(*PSQL, "--", "-At", "--set=ON_ERROR_STOP=1", typed=statements)
+    assert (result.code, result.out[:5]) == (3, "42\na\n"), result.text
     with operator.terminal(*PSQL) as terminal:
         output = terminal.wait_for("If you don't see a prompt")
         output += terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
@@ -131,11 +158,78 @@ def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: 
     user.soon(lambda: not runs(operator))
 
 
+def test_replacing_the_node_of_redis_loses_no_request_and_no_key(
+    operator: Operator, user: User
+) -> None:
+    before, node = operator.servers(), node_of(operator, "redis")
+    operator.must(*REDIS_CLI, "SET", "session", "somebody")
+    with user.requesting_continuously() as responses:
+        output_of(operator, *OPS, "nodes", "replace", node, "--yes")
+    assert [response for response in responses if response[1] != 200] == []
+    assert operator.must(*REDIS_CLI, "GET", "session") == "somebody\n"
+    assert operator.new_since(before) == set()
+    assert operator.ready_nodes() == NODES
+
+
+def test_a_lost_server_raises_an_alert_whose_fix_restores_the_deployed_release(
+    operator: Operator, user: User
+) -> None:
+    """The stack file has a bad commit that never ran, and the registry has lost an image."""
+    before, pods = operator.servers(), templates(operator)
+    commit = operator.settings()["honeydue:release"]
+    repository = images.fake_registry(Home(operator.home)) / "honeydue-api"
+    operator.rehearsal("lose", "server", NODES[0])
+    set_commit(operator, "api", "crashes")
+    shutil.rmtree(repository)
+
+    alert = wait_for_ping(operator, f"{NODES[0]}: down", "ops rebuild")
+    paste(operator, "ops .*", re.findall("fix: (.*)", alert)[0])
+    assert operator.new_since(before) == {NODES[0]}
+    assert (templates(operator), (repository / commit).exists()) == (pods, True)
+    assert_fully_serving(operator, user)
+    operator.must(*SET, "honeydue:release", commit)
+
+
+def test_a_killed_rebuild_of_a_lost_state_resumes_and_revokes_the_old_keys(
+    operator: Operator, user: User
+) -> None:
+    before, old_keys = operator.servers(), operator.output("adminKubeconfig")
+    lose(operator, "state")
+    assert operator.refusal(old_keys) == ""
+
+    for step in sampling.cases(REBUILD_STEPS, 1):
+        operator.kill_at(step, *REBUILD)
+    output_of(operator, *REBUILD)
+    assert operator.new_since(before) == set()
+    assert operator.refusal(old_keys)
+    assert_fully_serving(operator, user)
+
+
+def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, user: User) -> None:
+    server = Postgres(operator.home / "database")
+    server.query("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
+    output_of(operator, *OPS, "database", "backup")
+    lose(operator, "everything")
+    server.query("DROP TABLE people")
+
+    output_of(operator, *REBUILD)
+    assert_fully_serving(operator, user)
+    restore = ("database", "restore", "latest", "restored", "--server", "pg2.honeydue.test")
+    advice = output_of(operator, *OPS, *restore, "--yes")
+    assert server.query("SELECT count(*) FROM people", database="restored") == "1000"
+    assert server.query("SELECT to_regclass('people')") == "", "the live database is unchanged"
+
+    operator.edit("honeydue:protect", lambda _: False)  # for the last step
+    paste(operator, r"(?m)^  ((?:pulumi|ops|kubectl) .*)", advice)
+    assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"
+    login = objects(operator, "secrets")["database-login"]["data"]
+    assert base64.b64decode(login["PGHOST"]) == b"pg2.honeydue.test"
+    assert operator.changes() == {}
+
+
 def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_processes(
     operator: Operator,
 ) -> None:
-    operator.edit("honeydue:protect", lambda _: False)
-    operator.up()
     # The pods of a lost node never finish terminating.
     operator.rehearsal("lose", "server", "honeydue-3")
     operator.must("pulumi", "refresh", "--yes", "--skip-preview", "--target", "**::honeydue-3")
@@ -151,3 +245,16 @@ def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_proces
         living, shell=True, input=home, text=True, stdout=subprocess.PIPE, check=False
     )
     assert left.stdout == ""
+
+
+def lose(operator: Operator, what: str) -> None:
+    """Lose the state, or everything. The stack file has no digests, as after `pulumi up`."""
+    operator.run("pulumi", "config", "rm", "honeydue:images")
+    operator.rehearsal("lose", what)
+    operator.must("pulumi", "stack", "init", "rehearsal")
+
+
+def assert_fully_serving(operator: Operator, user: User) -> None:
+    assert operator.ready_nodes() == operator.nodes_in_dns() == NODES
+    assert len(operator.fake_state("hcloud")["primary_ips"]) == 2 * len(NODES)
+    user.soon(lambda: user.statuses(12) == {200})

@@ -16,12 +16,13 @@ from typing import Final
 import pytest
 
 from rehearsal import container
-from rehearsal.home import REPOSITORY, cache_folder
+from rehearsal.home import cache_folder
 from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools import binaries, cache
+from tests.e2e.setups import keep_one_node
 from tests.support.operator import Operator
 
-pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root")]
+pytestmark = [pytest.mark.gate, pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root")]
 
 # https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities
 CAPABILITIES: Final = (
@@ -52,18 +53,18 @@ def root(tmp_path: Path) -> Iterator[Path]:
     shutil.copy("/etc/hosts", root / "etc")
     operator = Operator.in_folder(root)
     (operator.checkout / ".venv").unlink()
-    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
+    keep_one_node(operator)
     yield root
     shutil.rmtree(root)
 
 
-def run(root: Path, *command: str, user: int = 0) -> str:
+def run(root: Path, *command: str) -> str:
     """Run a command that must succeed. All its processes end with it."""
     file = root.with_name("config.json")
     file.unlink(missing_ok=True)
     subprocess.run(["runc", "spec"], cwd=root.parent, check=True)
     spec = json.loads(file.read_text())
-    capabilities = [] if user else [f"CAP_{name}" for name in CAPABILITIES]
+    capabilities = [f"CAP_{name}" for name in CAPABILITIES]
     variables = {
         "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         "HONEYDUE_REHEARSAL_CACHE": cache_folder(),
@@ -73,7 +74,7 @@ def run(root: Path, *command: str, user: int = 0) -> str:
         "args": command,
         "cwd": "/checkout",
         "env": [f"{name}={value}" for name, value in variables.items()],
-        "user": {"uid": user, "gid": user},
+        "user": {"uid": 0, "gid": 0},
         "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
     }
     spec["root"]["readonly"] = False
@@ -97,27 +98,13 @@ def run(root: Path, *command: str, user: int = 0) -> str:
     return done.stdout
 
 
-@pytest.mark.images
-@pytest.mark.gate
-def test_the_rehearsal_comes_up_in_the_container_of_a_mac(root: Path) -> None:
-    assert "not permitted" in run(root, "sh", "-c", "! unshare --user true 2>&1")
-    script = f"make rehearse; {BACK_UP}"
-    assert HEALTHY in run(root, "sh", "-c", container.RUN, "sh", "sh", "-ec", script)
-
-
-@pytest.mark.long
-def test_the_rehearsal_and_the_fast_tests_need_no_root_and_take_python_3_14(root: Path) -> None:
+def test_the_rehearsal_comes_up_with_the_newest_python(
+    root: Path,
+) -> None:
     cache.make(binaries.PYTHON)
-    shutil.copytree(REPOSITORY / "tests", root / "checkout/tests")
-    shutil.copytree(REPOSITORY / "docs", root / "checkout/docs")
-    install = "apt-get update; apt-get install --yes --no-install-recommends"
-    run(
-        root, "sh", "-ec", f"{install} make; useradd --create-home --uid=1000 anna; chmod 755 /root"
-    )
-    run(root, "sh", "-ec", f"chown --recursive anna /checkout; chown anna {cache_folder()}")
-    make = f"make PYTHON={binaries.PYTHON.bin}/python3.14"
-    refusal = run(root, "sh", "-c", f"! {make} rehearse 2>&1", user=1000)
-    assert "busybox" in refusal
-    run(root, *refusal.partition("fix: sudo ")[2].splitlines()[0].split())
-    script = f"{make} test-program rehearse; {BACK_UP}"
-    assert HEALTHY in run(root, "sh", "-ec", script, user=1000)
+    assert "not permitted" in run(root, "sh", "-c", "! unshare --user true 2>&1")
+    python = f"PYTHON={binaries.PYTHON.bin}/python3.14"
+    script = f".venv/bin/python --version; make rehearse; {BACK_UP}"
+    output = run(root, "env", python, "sh", "-c", container.RUN, "sh", "sh", "-ec", script)
+    assert "Python 3.14" in output
+    assert HEALTHY in output

@@ -24,7 +24,7 @@ def old_k3s(operator: Operator) -> None:
     three_nodes(operator)
 
 
-pytestmark = [pytest.mark.cluster, pytest.mark.long, pytest.mark.production(setup=old_k3s)]
+pytestmark = [pytest.mark.long, pytest.mark.production(setup=old_k3s)]
 
 
 def lines(operator: Operator, *names: str, agent: str = "") -> None:
@@ -70,8 +70,8 @@ def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, us
         lines(operator, *NODES, "honeydue-4", "honeydue-5", agent="honeydue-6")
         operator.kill_at("honeydue-5 created", *up)
         operator.must(*OPS, "repair", "--yes")
-        assert operator.ready_nodes("honeydue-5") == names_in_dns(operator)
-        assert len(names_in_dns(operator)) == 6
+        assert operator.ready_nodes("honeydue-5") == operator.nodes_in_dns()
+        assert len(operator.nodes_in_dns()) == 6
         assert operator.changes() == {}
         lines(operator, *NODES)
         operator.kill_at("removing honeydue-5", *up)
@@ -79,7 +79,7 @@ def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, us
         operator.must(*OPS, "repair", "--yes", "--allow-danger")
     assert [response for response in responses if response[1] != 200] == []
     assert operator.servers() == before
-    assert operator.ready_nodes() == names_in_dns(operator) == NODES
+    assert operator.ready_nodes() == operator.nodes_in_dns() == NODES
     assert operator.changes() == {}
 
 
@@ -92,7 +92,7 @@ def test_all_managers_can_be_replaced_in_one_up(operator: Operator, user: User) 
     for names in (["honeydue-4", "honeydue-5", "honeydue-6"], NODES):
         lines(operator, *names)
         operator.must("pulumi", "up", "--yes")
-        assert operator.ready_nodes(names[0]) == names_in_dns(operator) == names
+        assert operator.ready_nodes(names[0]) == operator.nodes_in_dns() == names
         assert identity() == before != ""
         user.soon(lambda: user.statuses() == {200})
     assert operator.changes() == {}
@@ -105,7 +105,7 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     assert [response for response in responses if response[1] != 200] == []
     assert not boots(operator) & before
     assert operator.servers() == servers
-    assert operator.ready_nodes() == names_in_dns(operator) == NODES
+    assert operator.ready_nodes() == operator.nodes_in_dns() == NODES
     assert operator.changes() == {}
 
 
@@ -134,10 +134,3 @@ def versions(operator: Operator) -> list[str]:
 def boots(operator: Operator) -> set[str]:
     query = "--output=jsonpath={.items[*].status.nodeInfo.bootID}"
     return {*operator.must("kubectl", "get", "nodes", query).split()}
-
-
-def names_in_dns(operator: Operator) -> list[str]:
-    """Return the nodes that Cloudflare routes traffic to."""
-    records = operator.fake_state("cloudflare")["records"].values()
-    hosts = [record for record in records if record["name"] == "honeydue.test"]
-    return sorted({host["comment"].partition(",")[0] for host in hosts})

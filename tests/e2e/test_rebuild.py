@@ -31,7 +31,6 @@ def frequent_heartbeat(operator: Operator) -> None:
 
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.long,
     pytest.mark.production(setup=frequent_heartbeat),
 ]

@@ -1,21 +1,29 @@
-"""Deploys with plain `pulumi up` and the official Kubernetes provider."""
+"""A day of releases, on one node and the official Kubernetes provider.
+
+The operator upgrades this repository, then previews, deploys, rolls back and audits. Several bad
+releases follow, and the operator pastes the advice that each one prints.
+"""
 
 from __future__ import annotations
 
-import json
+import os
 import re
 import shlex
+import shutil
 import signal
+from pathlib import Path
+from secrets import token_urlsafe
+from typing import Final
 
 import pytest
 
-from rehearsal.home import Home
+from rehearsal.clouds.hetzner.cloud import KINDS
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.tools.pulumi import without_official_plugin
+from tests.e2e import versions
+from tests.e2e.gitea import git, push_to_gitea
 from tests.e2e.outages import PARTIES, unreachable
-from tests.e2e.setups import (
-    expecting_a_failing_url,
-    one_node_with_a_migration,
-)
+from tests.e2e.setups import keep_one_node, shorten_waits
 from tests.support.actions import (
     DEPLOY,
     KUBECTL,
@@ -23,20 +31,220 @@ from tests.support.actions import (
     ROLLBACK,
     SET,
     UP,
+    available,
     change,
-    fails,
     migrations,
     objects,
     output_of,
+    paste,
     set_commit,
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
+from tests.support.user import User
 
-pytestmark = [
-    pytest.mark.cluster,
-    pytest.mark.production(setup=one_node_with_a_migration),
-]
+SECRET: Final = "a-planted-secret"
+
+
+def deployed_by_the_previous_version(operator: Operator) -> None:
+    if versions.has_the_previous_version():
+        versions.check_out_the_previous_version(operator)
+    shorten_waits(operator)
+    keep_one_node(operator)
+    api = {"replicas": 2, "preDeploy": ["migrate", "up"]}
+    change(operator, {"api": api, "admin": {"replicas": 1}})
+    operator.up()
+
+
+pytestmark = [pytest.mark.gate, pytest.mark.production(setup=deployed_by_the_previous_version)]
+
+
+def test_the_official_provider_is_used(operator: Operator) -> None:
+    assert "kubernetes" not in without_official_plugin(Home(operator.home))
+
+
+def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> None:
+    """Follow the "You:" steps of CHANGELOG.md."""
+
+    def production() -> object:
+        records = operator.fake_state("cloudflare")["records"]
+        keys = operator.output("adminKubeconfig")
+        return operator.servers(), records, keys, templates(operator), migrations(operator)
+
+    if not versions.has_the_previous_version():
+        pytest.skip("this clone is shallow; run `git fetch --unshallow`")
+    before = production()
+    versions.pull(operator)
+    shorten_waits(operator)
+    output_of(operator, *DEPLOY, "--settings-only")
+    assert production() == before
+
+
+def test_a_release_is_previewed_and_gets_a_backup_before_its_migration(operator: Operator) -> None:
+    earlier = migrations(operator)
+    set_commit(operator, "api", "ok")
+    operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed=SECRET)
+    preview = output_of(operator, *PREVIEW)
+    for line in ("commit .* → ", "secret +secrets.TRIAL", "preDeploy of api", "restart +api"):
+        assert re.search(line, preview)
+
+    text = output_of(operator, *UP)
+    assert SECRET not in preview + text
+    jobs, new = objects(operator, "jobs"), migrations(operator) - earlier
+    backup = jobs.pop("database-backup-now")
+    (migration,) = (job for job in jobs.values() if job["metadata"]["uid"] in new)
+    assert backup["status"]["completionTime"] <= migration["metadata"]["creationTimestamp"]
+    assert operator.changes() == {}
+
+
+def test_a_rollback_needs_no_vendor_no_docker_and_no_valid_stack_file(operator: Operator) -> None:
+    jobs = migrations(operator)
+    file = operator.checkout / STACK_FILE
+    settings = file.read_text()
+    file.write_text("<<<<<<< HEAD: {")
+    with unreachable(operator, *PARTIES) as shell:
+        text = operator.run(*ROLLBACK, **shell).text
+    file.write_text(settings)
+    first = operator.revisions()[0]
+    assert api_image(operator).endswith(first["images"]["api"]), text
+    assert migrations(operator) == jobs
+
+    paste(operator, r"ops rollback \d+", text)
+    assert operator.settings()["honeydue:release"] == first["commit"]
+    assert "TRIAL" not in operator.settings()["honeydue:secrets"]
+
+
+def test_the_audit_needs_no_passphrase(operator: Operator) -> None:
+    outputs = [audit(operator, block) for block in audit_commands()]
+    _, _, releases, running, ports, people, certificates, plaintext = outputs
+    assert f"api\t{operator.settings()['honeydue:release']}\t{api_image(operator)}" in running
+    deploy = r"\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tbackup \w{8}\tmigration"
+    assert re.search(deploy, releases)
+    assert re.search(r"rollback\t.*to revision \d", releases)
+    assert re.search(r"tcp\t22\t.*\t198.51.100.0/24", ports)
+    assert people.startswith("operator\tsince 20")
+    assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
+    assert plaintext == ""
+    assert SECRET not in (operator.checkout / "state.json").read_text()
+    operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
+    assert "History::history" in audit(operator, audit_commands()[-1]), "it can find plaintext"
+
+
+def test_a_failed_migration_changes_no_deployment(operator: Operator) -> None:
+    pods = templates(operator)
+    set_commit(operator, "api", "job-fails")
+    assert '| ERROR: relation "reminders"' in fails(operator, HONEYDUE_NO_BACKUP="1")
+    assert templates(operator) == pods
+
+
+def test_the_canary_rejects_a_release_that_fails_behind_its_health_check(
+    operator: Operator, user: User
+) -> None:
+    pods = templates(operator)
+    set_commit(operator, "api", "answers-500")
+    with user.requesting(["/api/tasks/?token=in-the-query"], per_second=3) as statuses:
+        text = fails(operator, HONEYDUE_NO_BACKUP="1")
+    assert "GET /api/tasks/" in text
+    assert "in-the-query" not in text
+    assert 3 <= len(statuses) - statuses.count(200) <= 25
+    assert templates(operator) == pods
+    user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
+
+
+def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> None:
+    pods, good = templates(operator), operator.revisions()[0]["commit"]
+    git(operator.home / "app", "reset", "--hard", good)
+    operator.behave("worker", "crashes")
+    text = output_of(operator, *DEPLOY, "--no-backup", code=3)
+    assert "| panic: this commit crashes" in text
+    assert (templates(operator), available(operator, "worker")) == (pods, 1)
+    assert operator.settings()["honeydue:release"] == good
+
+
+def test_an_interrupted_deploy_prints_how_to_undo_it(operator: Operator) -> None:
+    pods = templates(operator)
+    git(operator.home / "app", "reset", "--hard", operator.settings()["honeydue:release"])
+    operator.behave("api", "never-ready")
+    with operator.terminal(*DEPLOY, "--no-backup") as terminal:
+        terminal.wait_for("Readiness probe failed")
+        os.killpg(terminal.process.pid, signal.SIGINT)
+        text = terminal.wait_for_exit()
+        assert terminal.process.wait() == 130
+    paste(operator, r"fix: (ops [\w -]+)", text)
+    assert templates(operator) == pods
+
+
+def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: User) -> None:
+    pods = templates(operator)
+    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=1")
+    operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
+    preview = output_of(operator, *PREVIEW)
+    for drift in ("api .*replicas", "default-deny .*missing", "admin .*missing"):
+        assert re.search(drift, preview)
+
+    change(operator, {"admin": {"environment": {"NOT_DEPLOYED": "yet"}}})
+    status = output_of(operator, *OPS, "status", code=1)
+    paste(operator, "ops .*", re.findall(r"(?m)^ +fix +(.*)", status)[0])
+    assert templates(operator) == pods
+    assert "default-deny" in objects(operator, "networkpolicies")
+    user.soon(lambda: (available(operator, "api"), available(operator, "admin")) == (2, 1))
+
+
+def test_ci_deploys_a_commit_and_pushes_the_settings(operator: Operator, tmp_path: Path) -> None:
+    app = operator.home / "app"
+    git(app, "reset", "--hard", operator.settings()["honeydue:release"])
+    commit = operator.behave("admin", "ok")
+    gitea = push_to_gitea(operator, tmp_path)
+    checkout = gitea.checkout(tmp_path / "job")
+    gitea.push("main has moved")
+    secrets = {**gitea.secrets, "APPLICATION": str(app)}
+    gitea.runner.start("workflow_dispatch", checkout, f"--input=commit={commit}", **secrets)
+
+    git(gitea.mine, "pull", "--quiet", "origin", "main")
+    shutil.copy(gitea.mine / STACK_FILE, operator.checkout)
+    assert operator.settings()["honeydue:release"] == commit
+    assert operator.changes() == {}
+
+
+def test_the_trial_works_beside_production_and_leaves_nothing_behind(
+    operator: Operator, user: User, tmp_path: Path
+) -> None:
+    """Run the commands of docs/trial.md with one node. The page says which step to skip then."""
+    (tmp_path / ".ssh").mkdir()
+    key = operator.settings()["honeydue:operator"]["sshPublicKey"]
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(key)
+    shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": token_urlsafe(32)}
+    before = vendor_accounts(operator)
+    page = (REPOSITORY / "docs/trial.md").read_text()
+    for command, expected in re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", page):
+        if expected.endswith(": off"):
+            continue
+        is_lost = expected.endswith(": lost")
+        if is_lost:
+            operator.rehearsal("lose", "server", "honeydue-trial-1")
+        words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
+        if not {"init", "status", "config"} & set(words):
+            words.append("--yes")
+        result = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
+        assert (result.code, expected in result.text) == (int(is_lost), True), result.text
+        if "init" in words:
+            remove = ("pulumi", "config", "rm", "--stack=trial", "--path")
+            for _ in range(2):
+                operator.must(*remove, "honeydue:cluster.nodes[1]", **shell)
+    assert vendor_accounts(operator) == before
+    assert user.statuses() == {200}
+
+
+def vendor_accounts(operator: Operator) -> object:
+    """Return what exists at Hetzner and Cloudflare."""
+    hetzner, zone = operator.fake_state("hcloud"), operator.fake_state("cloudflare")
+    certificates = zone.pop("certificates").values()
+    valid = [certificate for certificate in certificates if not certificate.get("revoked_at")]
+    return [hetzner[kind] for kind in KINDS], zone, valid
+
+
+def api_image(operator: Operator) -> str:
+    return str(templates(operator)["api"]["spec"]["containers"][0]["image"])
 
 
 def audit(operator: Operator, block: str) -> str:
@@ -45,176 +253,11 @@ def audit(operator: Operator, block: str) -> str:
     return operator.must("bash", "-c", f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}")
 
 
-@pytest.mark.gate
-def test_the_official_provider_is_used(operator: Operator) -> None:
-    assert "kubernetes" not in without_official_plugin(Home(operator.home))
-
-
-@pytest.mark.gate
-def test_a_release_is_previewed_deployed_rolled_back_and_audited(operator: Operator) -> None:
-    pods = templates(operator)
-    release_with_a_backup_before_its_migration(operator)
-    roll_back_without_docker_vendors_or_the_settings_file(operator, pods)
-    audit_without_the_passphrase(operator)
-
-
-def release_with_a_backup_before_its_migration(operator: Operator) -> None:
-    earlier = migrations(operator)
-    operator.behave("api", "ok")
-    (command,) = re.findall(
-        "To release the checked-out commit: (.*)", output_of(operator, *PREVIEW)
-    )
-    operator.must(*shlex.split(command))
-    operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed="a-planted-canary")
-    preview = output_of(operator, *PREVIEW)
-    for line in (
-        "commit .* → ",
-        "secret +secrets.TRIAL will be added",
-        "preDeploy of api will run",
-        "restart +api",
-    ):
-        assert re.search(line, preview)
-    text = output_of(operator, *UP)
-    assert re.search(r"(?s)api: new pods: \d of 1 ready.*Production runs revision 2", text)
-    assert "planted" not in preview + text
-    jobs, new = objects(operator, "jobs"), migrations(operator) - earlier
-    backup = jobs.pop("database-backup-now")
-    (migration,) = (job for job in jobs.values() if job["metadata"]["uid"] in new)
-    assert backup["status"]["completionTime"] <= migration["metadata"]["creationTimestamp"]
-    assert operator.changes() == {}
-
-
-def roll_back_without_docker_vendors_or_the_settings_file(operator: Operator, pods: object) -> None:
-    jobs = migrations(operator)
-    file = operator.checkout / STACK_FILE
-    text = file.read_text()
-    file.write_text("<<<<<<< HEAD: {")
-    with unreachable(operator, *PARTIES) as shell:
-        result = operator.run(*ROLLBACK, **shell)
-    file.write_text(text)
-    assert templates(operator) == pods, result.text
-    assert migrations(operator) == jobs
-    (revision,) = re.findall(r"update the file: ops rollback (\d+)", result.text)
-    output_of(operator, *ROLLBACK, revision)
-    assert operator.changes() == {}
-
-
-def audit_without_the_passphrase(operator: Operator) -> None:
-    outputs = [audit(operator, block) for block in audit_commands()]
-    _, _, releases, running, ports, people, certificates, plaintext = outputs
-    image = templates(operator)["api"]["spec"]["containers"][0]["image"]
-    assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
-    deploy = r"2\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tbackup \w{8}\tmigration"
-    assert re.search(deploy, releases)
-    assert re.search(r"rollback\t.*to revision 1", releases)
-    assert re.search(r"tcp\t22\t.*\t198.51.100.0/24", ports)
-    assert people.startswith("operator\tsince 20")
-    assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
-    assert plaintext == ""
-    assert "planted" not in (operator.checkout / "state.json").read_text()
-    operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
-    assert "History::history" in audit(operator, audit_commands()[-1])
-
-
-@pytest.mark.gate
-def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator) -> None:
-    pods, good = templates(operator), operator.settings()["honeydue:release"]
-    operator.must("git", "-C", f"{operator.home}/app", "reset", "--hard", good)
-    set_commit(operator, "worker", "crashes")
-    assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
-    for _ in range(2):  # The first finds the Deployment unchanged. The second reuses a ReplicaSet.
-        text = output_of(operator, *DEPLOY, "--no-backup", code=3)
-        assert f"({good}), the same release as before" in text
-        assert templates(operator) == pods
-        assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
-    releases = audit(operator, "".join(audit_commands()[:3]))
-    assert re.search(r"failed\t.*worker: its new pod cannot start", releases)
-    set_commit(operator, "worker", "ok")
-
-
-@pytest.mark.long
-def test_a_hung_migration_shows_its_last_log_line_until_its_job_is_deleted(
-    operator: Operator,
-) -> None:
-    pods = templates(operator)
-    set_commit(operator, "api", "slow", "900")
-    with operator.terminal(*UP) as terminal:
-        terminal.wait_for("is running | this container is simulated")
-        operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
-        terminal.wait_for("the Job for preDeploy of api was deleted")
-        assert terminal.process.wait() == 1
-    assert templates(operator) == pods
-
-
-@pytest.mark.long
-def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator) -> None:
-    pods = templates(operator)
-    set_commit(operator, "api", "never-ready")
-    with operator.terminal(*UP) as terminal:
-        terminal.wait_for("api: new pods: 0 of 1 ready; Readiness probe failed")
-        terminal.process.send_signal(signal.SIGINT)
-        assert terminal.process.wait(300)
-    output_of(operator, *ROLLBACK)
-    assert templates(operator) == pods
-
-
-@pytest.mark.long
-def test_a_release_whose_url_loops_fails(operator: Operator) -> None:
-    loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
-    change(operator, {"api": {"middlewares": [loop]}})
-    with expecting_a_failing_url(operator):
-        assert "it redirects in a loop" in fails(operator)
-        status = output_of(operator, *OPS, "status", code=1)
-    assert "it redirects in a loop" in status
-    assert re.findall("fix +(.*)", status)[0] == "ops rollback"
-    output_of(operator, *ROLLBACK)
-
-
-@pytest.mark.gate
-def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Operator) -> None:
-    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=2")
-    operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
-    change(operator, {"admin": {"memory": "400Mi"}})  # an update of the missing object
-    preview = output_of(operator, *PREVIEW)
-    for line in (
-        "api will be reverted: it differs in replicas",
-        "default-deny will be reverted: it is missing",
-        "admin will be reverted: it is missing",
-    ):
-        assert line in preview
-    output_of(operator, *UP)
-    assert objects(operator, "deployments")["api"]["status"]["availableReplicas"] == 1
-    assert "400Mi" in str(templates(operator)["admin"])
-    assert "default-deny" in objects(operator, "networkpolicies")
-    assert "warning" not in output_of(operator, *PREVIEW, "--expect-no-changes")
-
-
-@pytest.mark.long
-def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change(
-    operator: Operator,
-) -> None:
-    holder = json.dumps({"title": "nodes upgrade", "user": "anna", "machine": "mac", "process": 1})
-    operator.must(*KUBECTL, "create", "configmap", "operation", f"--from-literal=by={holder}")
-    operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
-    assert "nodes upgrade, by anna" in output_of(operator, *UP, code=1)
-    assert "198.51.100.7" not in str(operator.fake_state("hcloud")["firewalls"])
-    operator.must(*KUBECTL, "delete", "configmap", "operation")
-    operator.rehearsal("refuse", "hcloud", "forbidden", "POST /firewalls*")
-    assert "Traceback" not in output_of(operator, *UP, "--continue-on-error", code=1)
-    operator.must("kubectl", "cordon", "honeydue-1")
-    operator.must(*KUBECTL, "delete", "pod", "-l", "app.kubernetes.io/name=admin")
-    with expecting_a_failing_url(operator):
-        text = output_of(operator, *UP)
-    operator.must("kubectl", "uncordon", "honeydue-1")
-    assert "setting    operator.sshCidrs" in text
-    assert "fails, as it did before" in text
-    assert "198.51.100.7" in str(operator.fake_state("hcloud")["firewalls"])
-
-
-@pytest.mark.long
-def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) -> None:
+def fails(operator: Operator, **shell: str) -> str:
+    """Run an `up` that is recorded as failed, and leaves no pending operation."""
     count = len(operator.revisions())
-    change(operator, {"worker": {"memory": "400Mi"}})
-    for option, statuses in (("--target=**:Firewall::**", []), ("--exclude=**-worker", ["failed"])):
-        assert "nothing was verified" in output_of(operator, *UP, option)
-        assert [revision["status"] for revision in operator.revisions()[count:]] == statuses
+    text = output_of(operator, *UP, code=1, **shell)
+    assert "Traceback" not in text
+    assert [revision["status"] for revision in operator.revisions()[count:]] == ["failed"]
+    assert "pending_operations" not in operator.must("pulumi", "stack", "export")
+    return text

@@ -66,6 +66,16 @@ class Terminal:
                 raise AssertionError(output.decode()) from None
         return output.decode()
 
+    def wait_for_exit(self) -> str:
+        """Return the remaining output, once the command has closed the terminal."""
+        output = b""
+        while True:
+            assert select.select([self.descriptor], [], [], 600)[0], output.decode()
+            try:
+                output += os.read(self.descriptor, 4096)
+            except OSError:
+                return output.decode()
+
 
 @dataclass(frozen=True)
 class Operator:
@@ -96,6 +106,7 @@ class Operator:
             key: value
             for key, value in os.environ.items()
             if not key.startswith(("PULUMI_", "HCLOUD_", "CLOUDFLARE_", "KUBECONFIG"))
+            and key not in ("MAKEFLAGS", "IMAGES", "STACK")  # The tests' own make exports these.
         }
         own = {"HONEYDUE_REHEARSAL_HOME": str(self.home), "PYTHONWARNINGS": ""}
         return kept | own
@@ -226,6 +237,12 @@ class Operator:
         for name, server in after.items():
             assert (server["ipv4"], server["ipv6"]) == (before[name]["ipv4"], before[name]["ipv6"])
         return {name for name, server in after.items() if server["id"] != before[name]["id"]}
+
+    def nodes_in_dns(self) -> list[str]:
+        """Return the nodes that Cloudflare routes traffic to."""
+        records = self.fake_state("cloudflare")["records"].values()
+        hosts = [record for record in records if record["name"] == "honeydue.test"]
+        return sorted({host["comment"].partition(",")[0] for host in hosts})
 
     def kubectl(self, kubeconfig: str, *words: str) -> CommandResult:
         """Run kubectl with this kubeconfig."""

@@ -123,9 +123,11 @@ class User:
         ):
             yield statuses
 
-    def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:
+    def statuses(
+        self, times: int = 3, host: str = "api.honeydue.test", path: str = "/"
+    ) -> set[int]:
         """Return the statuses of several requests, which the edge spreads across the nodes."""
-        return {self.request(host).status_code for _ in range(times)}
+        return {self.request(host, path=path).status_code for _ in range(times)}
 
     def soon(self, met: Callable[[], bool]) -> None:
         limit = time.monotonic() + TIMEOUT_SECONDS

@@ -1,0 +1,30 @@
+"""Switches an operator's checkout between the previous version of this repository and this one."""
+
+from __future__ import annotations
+
+import subprocess
+from typing import Final
+
+from rehearsal.home import REPOSITORY
+from tests.support.operator import Operator
+
+PREVIOUS_VERSION: Final = "4fd8fe32"
+PROGRAM: Final = ("honeydue", "ops", "__main__.py")
+
+
+def has_the_previous_version() -> bool:
+    """Return False in a shallow clone."""
+    command = ["git", "cat-file", "-e", PREVIOUS_VERSION]
+    return subprocess.run(command, cwd=REPOSITORY, capture_output=True, check=False).returncode == 0
+
+
+def check_out_the_previous_version(operator: Operator) -> None:
+    command = ["git", "archive", PREVIOUS_VERSION, *PROGRAM]
+    archive = subprocess.check_output(command, cwd=REPOSITORY)
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
+    subprocess.run(["tar", "-x"], cwd=operator.checkout, input=archive, check=True)
+
+
+def pull(operator: Operator) -> None:
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
+    subprocess.run(["cp", "-r", *PROGRAM, operator.checkout], cwd=REPOSITORY, check=True)
