@@ -6,12 +6,13 @@ import asyncio
 import gc
 import os
 import signal
+from collections import defaultdict
 from collections.abc import Iterator
-from typing import Any
+from itertools import chain
+from typing import Final
 from unittest import mock
 
 import pytest
-from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import suggest
 from honeydue.clients.pulumi.internals import hide_abandoned_program
@@ -27,13 +28,19 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
 
-_WITH_REGISTRY = (
-    "test_browser.py",
-    "test_miniflux.py",
-    "test_pod_network.py",
-    "test_silent_node.py",
+_SHARED_FIXTURES: Final = ("kubeconfig", "forge")
+"""The fixtures that start servers for several files. One worker gets all tests of each."""
+_OTHERS: Final = "*"
+_ORDER: Final = (
+    "test_containers",  # Real containers leave no room for a second rehearsal.
+    _OTHERS,
+    "test_disasters",
+    "test_releases",
+    "test_moving_in",
+    "test_mac_container",
+    *_SHARED_FIXTURES,  # Their servers run until the worker exits.
 )
-"""These rehearsals use the same registry port, so they must run one after another."""
+"""The order in which the two workers take the tests, so that both finish at about the same time."""
 
 
 def pytest_sessionstart() -> None:
@@ -87,25 +94,39 @@ def _close_event_loops() -> Iterator[None]:
             loop.close()
 
 
+@pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run long tests first, so that one worker is not left with them at the end."""
-    items.sort(key=_place)
+    """Keep the tests of one file, and those that share a server, on one worker."""
+    for item in items:
+        item.add_marker(pytest.mark.xdist_group(_group(item)))
+    items.sort(key=_position)
 
 
-def _place(item: pytest.Item) -> int:
-    if item.path.name in _WITH_REGISTRY:
-        return 0
-    return 1 if item.path.parent.name == "e2e" else 2
+def _group(item: pytest.Item) -> str:
+    for fixture in _SHARED_FIXTURES:
+        if fixture in getattr(item, "fixturenames", ()):
+            return fixture
+    return item.path.stem
 
 
-class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
-    """Distribute whole test files between the workers."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        file = nodeid.partition("::")[0]
-        return "the registry's port" if file.endswith(_WITH_REGISTRY) else file
+def _position(item: pytest.Item) -> int:
+    group = _group(item)
+    return _ORDER.index(group if group in _ORDER else _OTHERS)
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Sharing:
-    return Sharing(config, log)
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print how long each end-to-end scenario took, and all other tests together."""
+    seconds: dict[str, float] = defaultdict(float)
+    others = 0.0
+    for report in chain.from_iterable(terminalreporter.stats.values()):
+        if not isinstance(report, pytest.TestReport):
+            continue
+        if report.fspath.startswith("tests/e2e/"):
+            seconds[report.fspath] += report.duration
+        else:
+            others += report.duration
+    if not seconds:
+        return
+    terminalreporter.section("minutes of one worker")
+    for name, duration in (*seconds.items(), ("other tests", others)):
+        terminalreporter.line(f"{duration / 60:5.1f}  {name}")

@@ -20,7 +20,7 @@ from rehearsal.plugins.server import start
 from rehearsal.tools import pulumi
 from tests.support.minimal_stack import PROJECT, environment
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 PROGRAM: Final = """
 import json, pathlib, pulumi, pulumi_kubernetes as k8s

@@ -6,6 +6,7 @@ import os
 import shutil
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -33,13 +34,29 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return home.programs
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Boot a real one-node Kubernetes from the program's user_data. Its pods are simulated."""
-    home = Home(tmp_path_factory.mktemp("kubernetes"))
+    """Provide the Kubernetes that component tests share. It may have other tests' objects."""
+    with _kubernetes(tmp_path_factory.mktemp("kubernetes"), block=34) as text:
+        yield text
+
+
+@pytest.fixture(scope="module")
+def own_kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Provide a new Kubernetes, for a file whose tests read or restrict the whole cluster."""
+    with _kubernetes(tmp_path_factory.mktemp("kubernetes"), block=35) as text:
+        yield text
+
+
+@contextmanager
+def _kubernetes(folder: Path, block: int) -> Iterator[str]:
+    """Boot a real one-node Kubernetes from the program's user_data. Its pods are simulated.
+
+    Its address is in 127.`block`.0.0/16, which must be below the ranges that rehearsals use.
+    """
+    home = Home(folder)
     cache.make(*binaries.PRODUCTION)
-    # An address unique to this process, below the range that rehearsals use.
-    address = f"127.34.{os.getpid() // 254 % 256}.{1 + os.getpid() % 254}"
+    address = f"127.{block}.{os.getpid() // 254 % 256}.{1 + os.getpid() % 254}"
     cluster = LocalDatacenter(home)
     cluster.start(machine(user_data(address=address, keys=real_keys()), address))
     try:

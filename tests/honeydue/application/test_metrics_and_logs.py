@@ -31,7 +31,7 @@ from tests.support.cluster_objects import Object, create, until
 from tests.support.declared import declared, pod, workloads
 from tests.support.network_policies import APPLE, NODE, reaches
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 PAGE: Final = REPOSITORY / "docs/book/15-metrics-and-logs.md"
 BOOK: Final = sample.both(
@@ -48,8 +48,8 @@ CORE: Final = f"/api/v1/namespaces/{NAMESPACE}"
 VENDOR: Final = "metrics.vendor.net"
 
 
-@pytest.fixture
-def api(kubeconfig: str) -> Api:
+@pytest.fixture(scope="module")
+def api(kubeconfig: str) -> Iterator[Api]:
     """Apply the program's namespace, config, RBAC and admission policy, but no workloads."""
     api = Api.of(kubeconfig)
     kinds = ["Namespace", "PriorityClass", "ConfigMap", "Secret", "ServiceAccount", "Role"]
@@ -60,7 +60,10 @@ def api(kubeconfig: str) -> Api:
         path = path_of(resource.type, id_of(resource.inputs))
         api.call("PATCH", f"{path}?fieldManager=test&force=true", resource.inputs, APPLY)
     until(lambda: api.get(f"{CORE}/serviceaccounts/default"))
-    return api
+    yield api
+    # Other tests share this cluster, and the admission policy would reject their images.
+    api.delete("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings")
+    api.delete(f"{CORE}/pods?gracePeriodSeconds=0")
 
 
 def pod_of(service: str, name: str) -> Object:
@@ -205,7 +208,6 @@ def running_vmagent(api: Api, root: Path, spec: Object, files: dict[str, bytes])
             process.terminate()
 
 
-@pytest.mark.images
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 @pytest.mark.skipif(not shutil.which("vmagent"), reason="victoria-metrics is not installed")
 def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(

@@ -32,7 +32,7 @@ from rehearsal.cluster.certificates import self_signed
 from rehearsal.cluster.processes import Supervised, listens
 from tests.support.ports import free_port
 
-pytestmark = [pytest.mark.images, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 IMAGE: Final = "acme/notes-web"
 RIGHTS: Final = {"pushes": ["pull", "push", "delete"], "pulls": ["pull"], "anonymous": ["pull"]}

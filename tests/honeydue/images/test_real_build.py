@@ -22,7 +22,7 @@ from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
 from tests.support.workspace import request
 
-pytestmark = [pytest.mark.images, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 NO_CHECKOUT: Final = "/nowhere"
 

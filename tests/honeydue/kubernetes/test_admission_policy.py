@@ -18,7 +18,7 @@ from tests.support.cluster_objects import (
     until,
 )
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 
 OWN: Final = "gitea.treytartt.com/admin/honeydue"
@@ -51,9 +51,9 @@ def refuses(api: Api) -> bool:
 
 
 @pytest.fixture(scope="module")
-def older(kubeconfig: str) -> tuple[str, str]:
+def older(own_kubeconfig: str) -> tuple[str, str]:
     """Create a Deployment with a tagged image and a standalone pod that predate the policy."""
-    api = Api.of(kubeconfig)
+    api = Api.of(own_kubeconfig)
     release = create(api, manifest_of("Deployment", f"{OWN}-api:237c6b8"))
     acquire_lock = manifest_of("Pod", "alpine:latest")
     acquire_lock["metadata"]["finalizers"] = ["honeydue.com/test"]
@@ -64,9 +64,9 @@ def older(kubeconfig: str) -> tuple[str, str]:
 
 
 @pytest.fixture
-def api(kubeconfig: str, older: tuple[str, str]) -> Api:
+def api(own_kubeconfig: str, older: tuple[str, str]) -> Api:
     assert older
-    return Api.of(kubeconfig)
+    return Api.of(own_kubeconfig)
 
 
 @pytest.mark.parametrize(

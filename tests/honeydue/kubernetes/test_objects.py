@@ -11,7 +11,7 @@ from rehearsal.plugins.kubernetes import id_of, path_of
 from tests.support.cluster_objects import define_middlewares
 from tests.support.declared import declared
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 
 def test_the_api_server_stores_every_object_unchanged(kubeconfig: str) -> None:

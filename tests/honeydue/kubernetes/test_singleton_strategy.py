@@ -10,7 +10,7 @@ from honeydue.kubernetes.manifests import strategy
 from rehearsal.cluster.clients import Api
 from tests.support.cluster_objects import create, images_of, manifest_of, until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 
 @pytest.fixture

@@ -27,7 +27,7 @@ from rehearsal import old as rehearsals
 from rehearsal.traffic.definitions import definitions
 from tests.support import sample
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 HOST = "myhoneydue.com"
 SHAPES = Path(__file__).with_name("other_shapes.yaml")
@@ -40,9 +40,9 @@ class Result(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Result]:
+def result(own_kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Result]:
     folder = tmp_path_factory.mktemp("take-over")
-    (folder / "kubeconfig").write_text(kubeconfig)
+    (folder / "kubeconfig").write_text(own_kubeconfig)
 
     def kubectl(*words: str, typed: str = "") -> bool:
         command = ["kubectl", f"--kubeconfig={folder}/kubeconfig", "--namespace=shapes", *words]
@@ -60,7 +60,7 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         mock.patch.object(images, "ask", return_value=""),
         mock.patch.object(RunningContainer, "variables", return_value={}),  # There is no `cat`.
     ):
-        old = OldApplication(Cluster(Kubernetes(kubeconfig)), [HOST], tls=False)
+        old = OldApplication(Cluster(Kubernetes(own_kubeconfig)), [HOST], tls=False)
         imported = TakeOver(
             old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
         )

@@ -26,7 +26,7 @@ from honeydue.local.waiting import no_report
 from honeydue.release.run import old_workloads
 from tests.support.cluster_objects import until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = pytest.mark.gate
 
 IMAGE: Final = DATABASE_IMAGES["restic"]
 ROLLING: Final = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
