@@ -7,7 +7,7 @@ STAMP   := $(VENV)/.set-up
 # --no-deps: the lock files are complete, and older pip versions would resolve `httpx2[http2]` again
 # and find no checksum for it.
 PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps
-PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
+PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadgroup --no-loadscope-reorder
 
 # pip skips bytecode compilation, as most modules are never imported, so Python must cache its own.
 unexport PYTHONDONTWRITEBYTECODE
@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint reference bench faults drill picture down reset kubeconfig
+.PHONY: help setup setup-rehearsal update rehearse test test-gate lint reference bench drill picture down reset kubeconfig
 
 help: ## list the available targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -46,31 +46,28 @@ $(VENV)/.operator $(STAMP):
 update: $(STAMP) ## update pinned packages, tools, images and actions, and print the changes
 	@$(BIN)/python -m scripts.update
 
-ifdef ALL
-IMAGES   := 1
-endif
-bench drill: IMAGES := 1
+test-gate bench drill: IMAGES := 1
 
 # These targets need Linux. On other systems, or with CONTAINER=1, they run in a container.
-IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture faults)
+IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture)
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
-	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1) $(STACK:%=STACK=%)
+	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1) $(SWEEP:%=SWEEP=%) $(STACK:%=STACK=%)
 else
 rehearse: $(STAMP) ## deploy a local copy of production (STACK=prod: your settings; IMAGES=1: real images)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images) $(ON)
 
-test: $(STAMP) ## run the fast tests and one end-to-end release (IMAGES=1: image tests too; ALL=1: every test)
-	@$(BIN)/python -m rehearsal.tools.system rehearsal $(if $(IMAGES),tests images)
-	@$(BIN)/python -m rehearsal.tools $(if $(IMAGES),all)
-	@$(PYTEST) $(if $(ALL),,-m "not (images or long or gate)$(IMAGES:%= or images)")
+test: $(STAMP) ## run the fast tests
+	@$(BIN)/python -m rehearsal.tools.system rehearsal
+	@$(BIN)/python -m rehearsal.tools
+	@$(PYTEST) -m "not (gate or long)"
 
-test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, images and pod networking
+test-gate: $(STAMP) ## run all other tests (SWEEP=7: only the sampled ones, with that seed and more cases)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools all
-	@$(PYTEST) -m gate
+	@$(PYTEST) -m $(if $(SWEEP),sampled,$(if $(ALL),long,gate))
 
 bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (about an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
@@ -84,15 +81,7 @@ drill: $(STAMP) ## rehearse a total loss and a silent node, and write docs/drill
 
 picture: rehearse ## regenerate the README's picture of a failed deploy
 	@$(BIN)/python -m scripts.picture
-
-faults: $(STAMP) ## inject faults into deploys and check recovery from each (half an hour)
-	@$(BIN)/python -m rehearsal.tools
-	@$(BIN)/python -m scripts.faults
 endif
-
-test-program: $(STAMP) ## test only the Pulumi program (no cluster)
-	@$(BIN)/python -m rehearsal.tools.system rehearsal
-	@$(PYTEST) -m "not (gate or long)" tests/honeydue
 
 lint: $(STAMP) ## run ruff, import-linter and mypy (for Linux and macOS)
 	@$(BIN)/ruff check .

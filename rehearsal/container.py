@@ -81,7 +81,7 @@ def main(arguments: Sequence[str]) -> int:
 
 def run(command: Sequence[str]) -> int:
     """Run a command in the container and return its exit code."""
-    images = bool({"IMAGES=1", "test-gate"} & {*command})
+    images = "IMAGES=1" in command
     start(images, _checkouts(command) if images else ())
     terminal = ["--tty", "--env=TERM"] if sys.stdin.isatty() and sys.stdout.isatty() else []
     return docker("exec", "--interactive", *terminal, NAME, "sh", "-c", RUN, "sh", *command)

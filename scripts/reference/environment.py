@@ -45,7 +45,7 @@ _REHEARSAL: Final = {
     "CONTAINER": "Runs the rehearsal in a container on Linux too, as it does on other systems.",
     "PULUMI_PYTHON_CMD": "The Python interpreter, if the project has no virtualenv.",
     "GOLDEN": "With the value `write`, tests update their golden files.",
-    "SWEEP": "A number. `make test` then runs the sampled tests with that seed and more cases.",
+    "SWEEP": "A number. The sampled tests then use it as their seed, and run more cases.",
 }
 _INTERNAL: Final = {
     **{name: text for name, text in _MODES.items() if name not in _FLAGS},

@@ -148,7 +148,7 @@ def test_real_images_need_a_container_that_was_made_for_them(mac: Mac) -> None:
     assert code
     assert "fix: make reset" in err
     mac.run("make reset")
-    mac.run("make test IMAGES=1")
+    mac.run("make test-gate")
     assert "--privileged" in next(words for words in reversed(mac.calls()) if words[0] == "run")
 
 

@@ -1,7 +1,7 @@
 """Seeded samples of the kill points, event sequences and simulations that are too many to run.
 
-The gate always runs the same sample. `make test SWEEP=7` runs the tests that are marked `sampled`
-with seed 7, and with ten times as many cases.
+The gate always runs the same sample. `make test-gate SWEEP=7` runs the tests that are marked
+`sampled` with seed 7, and with ten times as many cases.
 """
 
 from __future__ import annotations
