@@ -1,4 +1,4 @@
-"""Test the NetworkPolicies. tests/e2e/test_pod_network.py uses a real policy controller."""
+"""Test the NetworkPolicies. tests/e2e/test_containers.py uses a real policy controller."""
 
 from __future__ import annotations
 
