@@ -1,4 +1,4 @@
-"""Which evidence lets a canary pass its `smokeTest` paths. tests/e2e sends real requests."""
+"""Which evidence lets a canary pass its `smokeTest` paths. test_canary.py sends requests."""
 
 from __future__ import annotations
 

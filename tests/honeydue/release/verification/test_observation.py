@@ -1,4 +1,4 @@
-"""The observation and the evidence, on a simulated clock. tests/e2e uses a cluster."""
+"""The observation and the evidence, on a simulated clock."""
 
 from __future__ import annotations
 
@@ -131,6 +131,7 @@ def test_services_are_observed_concurrently(start: Start) -> None:
     ("fault", "error"),
     [
         ({"container": {"state": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}}}, "OOM"),
+        ({"container": {"state": {"terminated": {"exitCode": 1}}}}, "code 1"),
         ({"is_ready": False}, "no longer ready"),
         ({"later": [FAILED]}, "180 requests: 92 failed"),
         ({"later": [("failed", 100, "/planted-secret")]}, "more requests fail"),
@@ -147,6 +148,7 @@ def test_a_fault_fails_the_release_and_no_secret_is_shown_or_saved(
         verification.finish(no_report)
     file = verification.save_evidence(failure.value.what)
     assert file
+    assert file.stat().st_mode & 0o077 == 0
     assert error in file.read_text()
     assert "cannot log in with [secret]" in file.read_text()
     assert "planted" not in file.read_text() + str(failure.value)
@@ -155,6 +157,15 @@ def test_a_fault_fails_the_release_and_no_secret_is_shown_or_saved(
 def test_a_migration_is_observed_on_services_that_keep_their_pods(start: Start) -> None:
     with pytest.raises(OpsError, match="api: more requests fail"):
         start(World(later=[FAILED])).finish(no_report)
+
+
+def test_the_logs_of_an_interrupted_deploy_are_saved_before_its_rollback(
+    start: Start, tmp_path: Path
+) -> None:
+    production = after({}).run(after({}).plan(SETTING), "is killed")
+    start(World(), production.plan_rollback())
+    (file,) = tmp_path.rglob("*.log")
+    assert "cannot log in with [secret]" in file.read_text()
 
 
 def test_a_path_that_the_old_code_fails_too_is_only_a_warning(start: Start) -> None:
