@@ -161,6 +161,7 @@ def test_a_password_comes_before_its_route_which_keeps_its_name() -> None:
     users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])
     assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
     assert {middleware.urn, users.urn} <= guarded.closure(route)
+    assert middleware.urn in guarded.closure(guarded.named("workloads-api")), "it may be invalid"
     assert run().named(route.name)
     for ingress in guarded.all("networking.k8s.io/v1:Ingress"):
         last = ingress.inputs["metadata"]["annotations"][ANNOTATION].split(",")[-1]
