@@ -207,6 +207,12 @@ def test_the_two_database_hosts_must_change_together(
     assert ("FLUSHALL" in str(summarize(plan))) == (host != "pool1")
 
 
+def test_removing_the_alerts_is_dangerous() -> None:
+    alerts = {"urgentUrl": "https://hc-ping.com/a", "warningUrl": "https://hc-ping.com/b"}
+    plan = after({"alerts": alerts}).plan(edited(FIRST, {"alerts": None}))
+    assert kinds(plan) == [DangerKind.REMOVED_SAFEGUARD]
+
+
 def test_only_the_migration_gets_the_direct_host() -> None:
     edits = {"database.directHost": "pg.vendor.net:6000", "services.api.database": {"URL": "url"}}
     plan = Production().plan(edited(FIRST, edits))
@@ -241,6 +247,17 @@ def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
     ]
     for skipped in (*others, turned_off):
         assert (skipped.canaries, skipped.verify_seconds) == ([], 0)
+
+
+def test_plain_pulumi_skips_the_verification_if_its_variable_is_set(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    plan = after({}).plan(edited(FIRST, {"release": "bbbbbbb"}))
+    monkeypatch.setenv(operation.NO_VERIFY, "1")
+    skipping = replace(plan, operation=operation.current())
+    assert (skipping.verify_seconds, skipping.takes_a_backup) == (0, True)
+    rollback = after({}, {"release": "bbbbbbb"}).plan_rollback()
+    assert not replace(rollback, operation=operation.with_skips(rollback.operation)).verify_seconds
 
 
 def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
@@ -334,6 +351,17 @@ def test_a_rollback_of_the_code_restores_public_images_and_keeps_the_settings() 
     production = after({"services.news": {"image": old}}, newer)
     news = production.plan_rollback(code_only=True).settings.services["news"]
     assert (news.image, news.replicas) == (old, 2)
+
+
+def test_a_commit_of_another_repository_and_its_rollback_restart_only_its_service() -> None:
+    first, second = (
+        {"services.web": {"build": {"path": "../web", "commit": digit * 7}}} for digit in "12"
+    )
+    deploy = after(first).plan(edited(FIRST, second))
+    rollback = after(first, second).plan_rollback(code_only=True)
+    assert deploy.restarts == rollback.restarts == ["web"]
+    assert not deploy.migrations
+    assert rollback.release.images == after(first).history.revisions[0].images
 
 
 @pytest.mark.parametrize(("shown", "count"), [("", 1), ("{}", 0)])
@@ -452,6 +480,16 @@ def test_a_setting_during_an_unfinished_rollback_runs_no_old_migration() -> None
     plan = production.run(production.plan_rollback(), "times out").plan(edited(FIRST, {PORT: "1"}))
     assert not plan.migrations
     assert "revision 2 (bbbbbbb) ran a migration" in str(summarize(plan))
+
+
+def test_a_manual_change_is_recorded_only_by_the_run_that_reverts_it() -> None:
+    production = replace(after({}), drifts=(scaled("worker", 0),))
+    file = edited(FIRST, {ADDRESSES: [OWN]})
+    production = production.run(production.plan(file))
+    production = production.run(production.plan_restore("repair", file))
+    _, firewall, repair = production.history.revisions
+    assert (firewall.changed, firewall.reverted) == ((ADDRESSES,), ())
+    assert (repair.action, repair.reverted) == ("repair", ("worker",))
 
 
 def test_a_paused_job_is_never_resumed_without_consent() -> None:
