@@ -25,6 +25,7 @@ def test_another_kubeconfig_replaces_nothing_and_no_preview_hides_a_dead_cluster
     provider = declared().one("pulumi:providers:kubernetes")
     assert provider.inputs["clusterIdentifier"] == "honeydue-prod"
     assert provider.inputs["upsertExistingObjects"] == "true", "a killed `up` leaves some"
+    assert provider.inputs["enableSecretMutable"] == "true", "a token is rotated in place"
     # These options would hide an unreachable cluster.
     assert not {"deleteUnreachable", "skipUpdateUnreachable"} & provider.inputs.keys()
 
@@ -43,6 +44,8 @@ def test_every_object_has_a_fixed_name_and_is_deleted_with_the_namespace() -> No
             assert metadata["name"], "or Pulumi adds a random suffix"
             # A different field manager would cause a conflict after a killed `up`.
             assert metadata["annotations"]["pulumi.com/patchFieldManager"] == FIELD_OWNER
+            # So would a field that was set with kubectl, such as the pull token.
+            assert metadata["annotations"]["pulumi.com/patchForce"] == "true"
             if metadata.get("namespace") == "honeydue":
                 assert resource.deleted_with == namespace.urn, resource.name
 
