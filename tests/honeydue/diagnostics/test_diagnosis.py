@@ -64,11 +64,23 @@ def node(ready: str) -> Json:
 
 HEAD = 'failed to do request: Head "https://gitea.treytartt.com/v2/admin/honeydue-api/manifests": '
 TOKEN = "failed to authorize: failed to fetch anonymous token: "
+INVALID_TOKEN = (
+    "failed to authorize: failed to fetch oauth token: unexpected status from GET request to "
+    "https://gitea.treytartt.com/v2/token?scope=repository%3Aadmin%2Fhoneydue-api%3Apull"
+    "&service=container_registry: 401 Unauthorized"
+)
 PUBLIC = "nginx:1.29@sha256:1f2e"
 NODES = "0/3 nodes are available: "
 CASES: dict[str, list[Json]] = {
     "all is well": [runs(3600, ready=True), node("True")],
-    "pull: the token has expired": [pull("failed to authorize: GET /v2/token: 401 Unauthorized")],
+    "pull: the token has expired": [pull(INVALID_TOKEN)],
+    "pull: an invalid token, with containerd 1.6": [
+        pull(
+            'rpc error: code = Unknown desc = failed to pull and unpack image "api": failed to '
+            'resolve reference "api": failed to authorize: failed to fetch oauth token: '
+            "unexpected status: 401 Unauthorized"
+        )
+    ],
     "pull: the image is missing": [pull("gitea.treytartt.com/admin/honeydue-api: not found")],
     "pull: the registry is down": [pull(HEAD + "dial tcp 203.0.113.9:443: connection refused")],
     "pull: a proxy answers for it": [pull("unexpected status from HEAD request: 502 Bad Gateway")],
