@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from unittest import mock
 from urllib.parse import parse_qs, urlsplit
 
 import httpx2
@@ -113,7 +114,9 @@ class FakeCluster(Cluster):
             "clusters": [{"name": name, "cluster": {"server": servers[name]}} for name in servers],
             "users": [{"user": {}}],
         }
-        super().__init__(json.dumps(kubeconfig), httpx2.MockTransport(self._respond))
+        # lightkube would take 50 ms to load the system's CAs, which no request here needs.
+        with mock.patch("httpx2.create_ssl_context"):
+            super().__init__(json.dumps(kubeconfig), httpx2.MockTransport(self._respond))
         self.others: dict[str, Any] = {}
         """Other objects by kind and name (`configmaps/operation`). Strings are raw responses."""
 
