@@ -1,0 +1,38 @@
+"""Long release histories, without the cost of parsing each release's settings."""
+
+from __future__ import annotations
+
+from functools import cache
+
+from honeydue.config import release_settings
+from honeydue.release.history.history import History, Revision
+from honeydue.release.history.release import Release
+from tests.support import sample
+from tests.support.releases import TIME
+
+
+def digest(commit: str) -> str:
+    return f"sha256:{commit.zfill(64)}"
+
+
+@cache
+def _sample_release() -> Release:
+    return Release.of(sample.settings(), {})
+
+
+def started(history: History) -> History:
+    """Add a pending deploy. Its commit is the revision's number: `0000001`, and so on."""
+    number = history.next_number
+    commit = f"{number:07}"
+    built = _sample_release().commits
+    own = {"commits": dict.fromkeys(built, commit), "images": dict.fromkeys(built, digest(commit))}
+    revision = Revision(number=number, time=TIME, user="anna", action="deploy", status="pending")
+    return history.appended(revision).with_release(_sample_release().model_copy(update=own))
+
+
+@cache
+def history_of(deploys: int) -> History:
+    """Return the history of this many successful deploys."""
+    if deploys:
+        return started(history_of(deploys - 1)).succeeded()
+    return History(infrastructure=release_settings.infrastructure_of(sample.settings().config))
