@@ -49,3 +49,13 @@ def test_new_settings_wait_for_the_maintenance_of_nodes_that_run(
     chart_job.wait_for_values(cluster, "new", 180, waiting.no_report)
     assert 20 <= cluster.clock < 25
     assert len([line for line in lines if "ops nodes upgrade" in line]) == count
+
+
+@pytest.mark.parametrize("status", [{"numberReady": 0}, {"observedGeneration": 1}])
+def test_new_settings_do_not_count_as_applied_until_a_traefik_is_ready(
+    cluster: FakeCluster, status: dict[str, int]
+) -> None:
+    cluster.others["daemonsets/traefik"] = daemon_set("new")
+    cluster.others["daemonsets/traefik"]["status"] |= status
+    with pytest.raises(pulumi.RunError):
+        chart_job.wait_for_values(cluster, "new", 9, waiting.no_report)

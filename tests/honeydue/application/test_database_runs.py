@@ -1,0 +1,144 @@
+"""Test how a backup or restore Job is started and judged."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import pytest
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import Secret
+
+from honeydue.application import database_runs, job_runs
+from honeydue.clients.kubernetes.client import NAME, Manifest
+from honeydue.errors import OpsError
+from honeydue.kubernetes.manifests import DATABASE
+from honeydue.local.waiting import no_report
+from tests.support import sample
+from tests.support.fake_api import FakeApi, finish
+
+SETTINGS: Final = sample.settings(sample.EVERYTHING)
+JOB: Final = "database-backup-now"
+RUNNING: Final = [{"name": "dump", "state": {"running": {}}}]
+
+
+def job_spec(purpose: str = "") -> dict[str, Any]:
+    def container(secret: str) -> dict[str, Any]:
+        variable = {"name": "PURPOSE", "value": purpose} if purpose else {"name": "HOME"}
+        return {"env": [variable], "envFrom": [{"secretRef": {"name": secret}}]}
+
+    pod = {
+        "initContainers": [container("database-login")],
+        "containers": [container("database-bucket")],
+    }
+    return {"template": {"metadata": {"labels": {NAME: DATABASE}}, "spec": pod}}
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeApi:
+    cluster = FakeApi()
+    cluster.own_the_clock(monkeypatch, job_runs)
+    cluster.add(CronJob, "database-backup", spec={"jobTemplate": {"spec": job_spec()}})
+    return cluster
+
+
+def start(cluster: FakeApi, job: Manifest, result: str, backup: str, seconds: float = 3) -> None:
+    """Run a new Job. Its pod stays Pending, because the first step is an init container."""
+    if job["kind"] == "Job":
+        cluster.add_pod_of(job, phase="Pending", initContainerStatuses=RUNNING)
+        cluster.logs[f"{JOB}-pod"] = f"stored: 8 MB, id={backup}\n"
+        cluster.later[cluster.clock + seconds] = lambda: finish(job, result)
+
+
+def back_up(cluster: FakeApi, result: str = "Complete", seconds: float = 3) -> str:
+    cluster.on_create = lambda job: start(cluster, job, result, "new", seconds)
+    return database_runs.back_up(cluster, SETTINGS, "before revision 2", no_report)
+
+
+def test_a_backup_returns_its_id_once_its_job_is_complete(cluster: FakeApi) -> None:
+    assert (back_up(cluster), cluster.clock) == ("new", 3)
+
+
+def test_a_failed_backup_is_an_error_although_it_has_logged_an_id(cluster: FakeApi) -> None:
+    with pytest.raises(OpsError):
+        back_up(cluster, "Failed")
+    assert cluster.names(Job) == {JOB}
+
+
+def test_a_backup_that_failed_without_a_pod_is_an_error(cluster: FakeApi) -> None:
+    cluster.later[1] = lambda: finish(cluster.stored(Job, JOB), "Failed")
+    with pytest.raises(OpsError):
+        database_runs.back_up(cluster, SETTINGS, "manual", no_report)
+
+
+def test_a_backup_that_is_not_configured_is_an_error(cluster: FakeApi) -> None:
+    with pytest.raises(OpsError):
+        database_runs.back_up(cluster, sample.settings(), "manual", no_report)
+    cluster.discard(CronJob, "database-backup")
+    with pytest.raises(OpsError):
+        back_up(cluster)
+    assert cluster.requests == []
+
+
+def test_an_earlier_backup_never_counts_as_the_new_one(cluster: FakeApi) -> None:
+    earlier = cluster.add(Job, JOB, spec=job_spec("before revision 2"))
+    start(cluster, earlier, "Complete", "old")
+    finish(earlier, "Complete")
+    assert back_up(cluster) == "new"
+
+
+def test_a_running_job_with_the_same_purpose_is_awaited_and_not_restarted(cluster: FakeApi) -> None:
+    start(cluster, cluster.add(Job, JOB, spec=job_spec("before revision 2")), "Complete", "old")
+    assert back_up(cluster) == "old"
+    assert cluster.requests == []
+
+
+@pytest.mark.parametrize("result", ["Complete", "Failed"])
+def test_a_running_job_with_another_purpose_finishes_before_it_is_replaced(
+    cluster: FakeApi, result: str
+) -> None:
+    start(cluster, cluster.add(Job, JOB, spec=job_spec("manual")), result, "old", seconds=5)
+    writes_while_it_ran: list[object] = []
+    cluster.later[4] = lambda: writes_while_it_ran.extend(cluster.requests)
+    assert (back_up(cluster), cluster.clock, writes_while_it_ran) == ("new", 8, [])
+
+
+def test_a_job_gets_current_credentials_without_changing_those_of_other_jobs(
+    cluster: FakeApi,
+) -> None:
+    for name in ("login", "bucket", "login-restore", "login-backup"):
+        cluster.add(Secret, f"database-{name}", data={"PGPASSWORD": "b2xk"})
+    cluster.add(Job, "database-restore-now", spec=job_spec())
+    before = cluster.snapshot()
+    back_up(cluster)
+    own = ["database-login-backup", "database-bucket-backup"]
+    assert cluster.changed_since(before) == {JOB, f"{JOB}-pod", *own}
+    login, bucket = (cluster.stored(Secret, name)["stringData"] for name in own)
+    assert login["PGPASSWORD"] == sample.CONFIG["secrets"]["POSTGRES_PASSWORD"]
+    assert login.keys().isdisjoint(bucket), "each step gets only its own credentials"
+    spec = cluster.stored(Job, JOB)["spec"]
+    pod = spec["template"]["spec"]
+    containers = [*pod["initContainers"], *pod["containers"]]
+    assert [container["envFrom"][0]["secretRef"]["name"] for container in containers] == own
+    for container in containers:
+        assert {"name": "PURPOSE", "value": "before revision 2"} in container["env"]
+    assert "sample-" not in str(spec), "the credentials are only in the Secrets"
+    assert spec["backoffLimit"] == 0
+
+
+def test_a_long_dump_is_not_mistaken_for_a_job_that_cannot_start(cluster: FakeApi) -> None:
+    cluster.later[1] = lambda: cluster.skip(3600)
+    assert back_up(cluster, seconds=3605) == "new"
+
+
+def test_a_backup_waits_for_another_database_job_and_only_then_times_out(cluster: FakeApi) -> None:
+    nightly = cluster.add(Job, "nightly", spec=job_spec(), status={"active": 1})
+    cluster.add(Job, "unrelated", status={"active": 1})
+    cluster.later = {
+        1: lambda: cluster.skip(3600),
+        3605: lambda: finish(nightly, "Complete"),
+        3607: lambda: cluster.skip(database_runs.START_SECONDS),
+    }
+    with pytest.raises(OpsError):
+        database_runs.back_up(cluster, SETTINGS, "manual", no_report)
+    assert cluster.clock > 3607
+    assert cluster.names(Job) == {"nightly", "unrelated"}

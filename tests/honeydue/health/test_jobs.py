@@ -1,0 +1,55 @@
+"""Test the rule that decides whether a scheduled job, such as the backup, has failed."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import pytest
+
+from honeydue.clients.kubernetes.client import NAME
+from honeydue.health.jobs import job_problem
+
+DUE: Final = datetime(2027, 1, 10, 3, tzinfo=UTC)
+
+
+def about(name: str, days_ago: int) -> dict[str, Any]:
+    return {"name": name, "creationTimestamp": (DUE - timedelta(days=days_ago)).isoformat()}
+
+
+def backup(*, last_run: int = 0, suspend: bool = False) -> dict[str, Any]:
+    return {
+        "metadata": about("backup", 99),
+        "spec": {"schedule": "0 3 * * *", "suspend": suspend},
+        "status": {"lastScheduleTime": (DUE - timedelta(days=last_run)).isoformat()},
+    }
+
+
+def job(days_ago: int, result: str = "", owner: str = "backup") -> dict[str, Any]:
+    owners = {"labels": {NAME: "database"}, "ownerReferences": [{"name": owner}]}
+    conditions = [{"type": result or "Failed", "status": "True" if result else "False"}]
+    return {
+        "metadata": about(f"{owner}-{days_ago}", days_ago) | owners,
+        "status": {"conditions": conditions},
+    }
+
+
+@pytest.mark.parametrize(
+    ("jobs", "has_failed"),
+    [
+        ([job(0, "Failed"), job(1, "Complete")], True),
+        ([job(0, "Complete"), job(1, "Failed")], False),
+        ([job(0), job(1, "Failed")], True),
+        ([job(0), job(1, "Complete")], False),
+        ([job(0, "Complete", "verify"), job(1, "Failed")], True),
+        ([job(0, "Failed", "verify"), job(1, "Complete")], False),
+    ],
+)
+def test_only_a_jobs_own_last_finished_run_decides(jobs: list[Any], has_failed: bool) -> None:
+    assert bool(job_problem(backup(), jobs, DUE + timedelta(hours=1))) == has_failed
+
+
+def test_a_run_counts_as_missed_after_a_delay_unless_the_job_is_suspended() -> None:
+    assert not job_problem(backup(last_run=1), [], DUE + timedelta(minutes=5))
+    assert job_problem(backup(last_run=1), [], DUE + timedelta(minutes=15))
+    assert not job_problem(backup(last_run=1, suspend=True), [], DUE + timedelta(minutes=15))
