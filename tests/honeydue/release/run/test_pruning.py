@@ -1,0 +1,183 @@
+"""Test what pruning deletes from the cluster and the registry, and above all what it keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from lightkube.resources.apps_v1 import ReplicaSet
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import ConfigMap, Pod, Secret
+
+from honeydue.errors import OpsError
+from honeydue.release.history.history import KEPT
+from honeydue.release.run.pruning import prune_cluster, prune_images, replaced_ingresses
+from rehearsal.clouds.http import Listener
+from rehearsal.registry.fake import FakeRegistry
+from tests.support import sample
+from tests.support.fake_api import FakeApi
+from tests.support.histories import digest, history_of
+from tests.support.state import entry
+
+USERS: Final = [ReplicaSet, CronJob, Job, Pod]
+SECRET: Final = "honeydue-secrets-0123456789"
+CONFIG: Final = "honeydue-config-api-0123456789"
+OLD: Final = "fffffff"
+"""A commit that no release in the history has."""
+
+
+def add_user(cluster: FakeApi, kind: Any, **container: Any) -> None:
+    """Add an object whose pods have this container. A ReplicaSet is an old one, without pods."""
+    spec: dict[str, Any] = {"containers": [container]}
+    if kind is not Pod:
+        spec = {"template": {"spec": spec}, "replicas": 0}
+    if kind is CronJob:
+        spec = {"jobTemplate": {"spec": spec}, "suspend": True}
+    cluster.add(kind, "user", spec=spec)
+
+
+# --- the cluster ---
+
+
+@pytest.mark.parametrize("kind", USERS)
+def test_only_configuration_that_nothing_references_is_deleted(kind: Any) -> None:
+    cluster = FakeApi()
+    for name in (SECRET, "honeydue-secrets-aaaaaaaaaa", "honeydue-secrets-api-bbbbbbbbbb"):
+        cluster.add(Secret, name)
+    for title in ("config-api", "config-worker", "files-api", "redis-config"):
+        cluster.add(ConfigMap, f"honeydue-{title}-0123456789")
+    sources = [{"secretRef": {"name": SECRET}}, {"configMapRef": {"name": CONFIG}}]
+    add_user(cluster, kind, envFrom=sources)
+    prune_cluster(cluster, declared=())
+    assert {name for _, _, name in cluster.objects} == {SECRET, CONFIG, "user"}
+
+
+def test_declared_configuration_is_kept_although_nothing_references_it() -> None:
+    cluster = FakeApi()
+    for kind in (Secret, ConfigMap):
+        cluster.add(kind, SECRET)
+        cluster.add(kind, CONFIG)
+    prune_cluster(cluster, declared={("Secret", SECRET), ("ConfigMap", CONFIG)})
+    assert (cluster.names(Secret), cluster.names(ConfigMap)) == ({SECRET}, {CONFIG})
+
+
+@pytest.mark.parametrize(("minutes", "kept"), [(55, {SECRET}), (65, set())])
+def test_configuration_is_kept_for_its_first_hour(minutes: int, kept: set[str]) -> None:
+    cluster = FakeApi()
+    created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
+    cluster.add(Secret, SECRET, metadata={"creationTimestamp": created})
+    prune_cluster(cluster, declared=())
+    assert cluster.names(Secret) == kept
+
+
+def test_objects_with_other_names_or_in_other_namespaces_are_never_deleted() -> None:
+    cluster = FakeApi()
+    names = (
+        *("gitea-credentials", "database-login-backup", "operation", "honeydue-redis-0123456789"),
+        *("honeydue-secrets", "honeydue-secrets-production", "honeydue-config-2026"),
+        *(f"{SECRET}-copy", f"my-{SECRET}", "other-secrets-0123456789"),
+    )
+    for kind in (Secret, ConfigMap):
+        cluster.add(kind, SECRET, "kube-system")
+        for name in names:
+            cluster.add(kind, name)
+    prune_cluster(cluster, declared=())
+    assert cluster.requests == []
+
+
+@pytest.mark.parametrize("plural", ["replicasets", "cronjobs", "jobs", "pods"])
+def test_no_configuration_is_deleted_if_its_users_cannot_be_listed(plural: str) -> None:
+    cluster = FakeApi()
+    cluster.add(Secret, SECRET)
+    cluster.forbidden.add(plural)
+    with pytest.raises(OpsError):
+        prune_cluster(cluster, declared=())
+    assert cluster.names(Secret) == {SECRET}
+
+
+# --- the registry ---
+
+
+@pytest.fixture
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """Provide the api's repository, which has a file for each tag. It has the image `OLD`."""
+    listener = Listener(FakeRegistry(tmp_path).wsgi_app).start()
+    monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
+    push(tmp_path / "honeydue-api", OLD, digest(OLD))
+    yield tmp_path / "honeydue-api"
+    listener.stop()
+
+
+def push(repository: Path, tag: str, image: str) -> None:
+    repository.mkdir(exist_ok=True)
+    (repository / tag).write_text(image)
+
+
+def tags(repository: Path) -> set[str]:
+    return {file.name for file in repository.iterdir()}
+
+
+def test_images_that_run_or_that_the_history_or_a_person_needs_are_kept(repository: Path) -> None:
+    cluster = FakeApi()
+    kept = {
+        "0000001": digest("abc"),  # A recorded commit, which was rebuilt.
+        "aaaaaaa": digest("0000002"),  # A recorded image, under an older commit's tag.
+        "bbbbbbb": digest("bbbbbbb"),
+        "before-migration": digest("bbbbbbb"),  # Deleting an image removes all of its tags.
+        "2026": digest("2026"),
+        "ccccccc-good": digest("ccccccc"),
+    }
+    for number, kind in enumerate(USERS):
+        kept[f"ddddddd{number}"] = digest(f"ddddddd{number}")
+        add_user(cluster, kind, image=f"honeydue-api@{digest(f'ddddddd{number}')}")
+    for tag, image in kept.items():
+        push(repository, tag, image)
+    of_another_stack = repository.with_name("honeydue-staging-api")
+    push(of_another_stack, OLD, digest(OLD))
+    prune_images(cluster, sample.settings(), history_of(KEPT))
+    assert (tags(repository), tags(of_another_stack)) == (set(kept), {OLD})
+
+
+def test_no_image_is_deleted_until_enough_releases_have_succeeded(repository: Path) -> None:
+    prune_images(FakeApi(), sample.settings(), history_of(KEPT).failed("a crash", "release"))
+    assert tags(repository) == {OLD}
+
+
+def test_no_image_is_deleted_while_an_old_cluster_may_run_it(repository: Path) -> None:
+    prune_images(FakeApi(), sample.settings(sample.STANDBY), history_of(KEPT))
+    assert tags(repository) == {OLD}
+
+
+def test_no_image_is_deleted_if_the_running_ones_cannot_be_listed(repository: Path) -> None:
+    cluster = FakeApi()
+    cluster.forbidden.add("pods")
+    with pytest.raises(OpsError):
+        prune_images(cluster, sample.settings(), history_of(KEPT))
+    assert tags(repository) == {OLD}
+
+
+# --- routes ---
+
+
+@pytest.mark.parametrize(("ssl", "replaced"), [("flexible", "old-http"), ("strict", "old-https")])
+def test_a_route_is_deleted_early_only_if_cloudflare_no_longer_needs_it(
+    ssl: str, replaced: str
+) -> None:
+    current, removed = {"host": "api.myhoneydue.com"}, {"host": "removed.myhoneydue.com"}
+    state = [entry("kubernetes:core/v1:Service", "old", metadata={"name": "old"}, spec={})]
+    routes = {
+        "declared": [current],
+        "old": [current],
+        "removed-host": [removed],
+        "both-hosts": [current, removed],
+    }
+    for title, rules in routes.items():
+        for name, tls in ((f"{title}-http", {}), (f"{title}-https", {"tls": [{}]})):
+            outputs = {"metadata": {"name": name}, "spec": {"rules": rules, **tls}}
+            state.append(entry("kubernetes:networking.k8s.io/v1:Ingress", name, **outputs))
+    declared = {("Ingress", "declared-http"), ("Ingress", "declared-https")}
+    settings = sample.settings(sample.config("dns.ssl", ssl))
+    assert replaced_ingresses(state, declared, settings) == [replaced]

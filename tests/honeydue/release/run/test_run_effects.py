@@ -1,0 +1,340 @@
+"""Test what `ReleaseRun` does to a cluster, with its real steps and a program of three objects.
+
+test_run.py tests the order of the steps in the whole program.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import pulumi
+import pytest
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import ConfigMap, Secret, Service
+from lightkube.resources.networking_v1 import Ingress
+from pulumi_kubernetes.apps import v1 as apps
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.networking import v1 as networking
+
+from honeydue.application.rollout import SPEC_HASH
+from honeydue.clients.kubernetes import lock
+from honeydue.clients.kubernetes.client import FIELD_OWNER, NAME, NAMESPACE, Manifest
+from honeydue.clients.pulumi import state
+from honeydue.config import operation, services
+from honeydue.config.operation import Deploy, Restore
+from honeydue.errors import OpsError
+from honeydue.kubernetes.manifests import labels
+from honeydue.release.drift import detection
+from honeydue.release.history.history import KEPT, History
+from honeydue.release.history.store import read_history
+from honeydue.release.planning.plan import Plan
+from honeydue.release.run import run
+from rehearsal.clouds.http import Listener
+from rehearsal.registry.fake import FakeRegistry
+from tests.support import sample
+from tests.support.fake_api import FakeApi, finish
+from tests.support.histories import digest, history_of
+from tests.support.recording import Recorded
+from tests.support.releases import FIRST, after, edited
+from tests.support.state import entry, record_from
+
+DECLARED: Final = "honeydue-secrets-aaaaaaaaaa"
+UNUSED: Final = "honeydue-secrets-bbbbbbbbbb"
+BACKUP: Final = "database-backup-now"
+MIGRATION: Final = "api-pre-deploy-1234"
+ROUTE: Final = {"rules": [{"host": "api.myhoneydue.com"}], "tls": [{}]}
+BY_PULUMI: Final = {"managedFields": [{"manager": FIELD_OWNER}]}
+
+
+class Production:
+    """A cluster with a worker, an unused Secret, and the templates of a backup and a migration."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.cluster = cluster = FakeApi()
+        cluster.own_the_clock(monkeypatch)
+        cluster.on_create = self._run_job
+        self.state = [
+            entry(state.ROOT, "prod", adminKubeconfig=cluster.serve(monkeypatch)),
+            entry("kubernetes:core/v1:Namespace", NAMESPACE),
+        ]
+        self.failing_job = ""
+        self.meanwhile: Callable[[], object] = lambda: None
+        """This is called once the run has inspected the cluster."""
+        self.skipped = ""
+        """The name of the resource that Pulumi skips, as with `--exclude`."""
+        self.applied: dict[str, Recorded] = {}
+        for name in (DECLARED, UNUSED):
+            cluster.add(Secret, name)
+        self.worker = self.add_singleton("worker")
+        pod = {"initContainers": [], "containers": [{"env": []}]}
+        for name in ("database-backup", "api-pre-deploy"):
+            template = {"metadata": {"labels": {NAME: name}}, "spec": {"template": {"spec": pod}}}
+            about = {"annotations": {SPEC_HASH: "1234"}}
+            cluster.add(CronJob, name, metadata=about, spec={"jobTemplate": template})
+
+    def add(self, kind: Any, name: str, spec: Manifest) -> Manifest:
+        """Add an object to the cluster and to Pulumi's state, and return the live one."""
+        live = self.cluster.add(kind, name, metadata={"labels": labels(name)}, spec=spec)
+        about = {"name": name, "namespace": NAMESPACE, "resourceVersion": "1"}
+        manifest = json.loads(json.dumps(live)) | {"metadata": about}
+        self.state.append(
+            entry(f"kubernetes:{live['apiVersion']}:{live['kind']}", name, **manifest)
+        )
+        return live
+
+    def add_singleton(self, name: str) -> Manifest:
+        return self.add(Deployment, name, {"replicas": 1, "strategy": {"type": "Recreate"}})
+
+    def _run_job(self, job: Manifest) -> None:
+        if job["kind"] == "Job":
+            finish(job, "Failed" if job["metadata"]["name"] == self.failing_job else "Complete")
+
+    def _apply(self, resource: Recorded) -> Mapping[str, Any]:
+        self.applied[resource.name] = resource
+        if not resource.type.startswith("kubernetes:"):
+            return {"input": {"sequence": 0}} if resource.name == self.skipped else {}
+        about = resource.inputs["metadata"] | {"resourceVersion": "1"}
+        if resource.name == self.skipped:
+            about["name"] = "its-old-name"
+        return {"id": f"{NAMESPACE}/{about['name']}", "metadata": about}
+
+    def up(self, plan: Plan, *, preview: bool = False) -> set[str]:
+        """Run the program. Return the names of the objects that its steps have changed."""
+
+        def program() -> None:
+            release = run.ReleaseRun(plan, plan.release.hosts, detection.unmodified)
+            self.meanwhile()
+            started: Any = release.start().depends_on
+            ready = release.enter_cluster(pulumi.Output.from_input(self.cluster), started)
+            options = pulumi.ResourceOptions(depends_on=ready)
+            secret = core.Secret("secret", metadata={"name": DECLARED}, opts=options)
+            done = release.back_up({}, secret)
+            for job in services.pre_deploy_jobs(plan.settings.services):
+                done = release.migrate(job, [done])
+            done = release.prepare_rollout(plan.settings.services["worker"], [done])
+            options = pulumi.ResourceOptions(depends_on=[done])
+            spec: apps.DeploymentSpecArgsDict = {"selector": {}, "template": {}}
+            apps.Deployment("worker", metadata={"name": "worker"}, spec=spec, opts=options)
+            networking.Ingress("route", metadata={"name": "route"}, opts=options)
+            release.finish()
+
+        before = self.cluster.snapshot()
+        record_from(self.state, program, outputs=self._apply, preview=preview)
+        return self.cluster.changed_since(before)
+
+    @property
+    def history(self) -> History:
+        return read_history(map(vars, self.applied.values()))
+
+
+@pytest.fixture
+def production(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Production:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # Failed pods' logs are saved there.
+    monkeypatch.setattr(run, "TRAEFIK_SECONDS", 0)
+    # A targeted run ends with `pulumi stack export`, to see whether it has changed the cluster.
+    (tmp_path / "pulumi").write_text("#!/bin/sh\necho '{\"deployment\": null}'\n")
+    (tmp_path / "pulumi").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    return Production(monkeypatch)
+
+
+def deploy(**edits: Any) -> Plan:
+    return after({}).plan(edited(FIRST, edits), no_verify=True)
+
+
+def new_commit() -> Plan:
+    """Return a plan that needs a backup and a migration."""
+    return deploy(release="bbbbbbb")
+
+
+def new_setting() -> Plan:
+    """Return a plan that needs neither."""
+    return deploy(**{"environment.EMAIL_PORT": "2525"})
+
+
+def add_obsolete_objects(production: Production) -> None:
+    production.add(Deployment, "removed", {"replicas": 1, "strategy": {"type": "RollingUpdate"}})
+    production.add(Ingress, "old-route", ROUTE)
+    production.cluster.add(Service, "left-over", metadata=BY_PULUMI)
+
+
+def test_a_deploy_cleans_up_what_is_obsolete_and_keeps_what_is_declared(
+    production: Production,
+) -> None:
+    add_obsolete_objects(production)
+    production.add(Ingress, "route", ROUTE)
+    assert production.up(new_setting()) == {UNUSED, "removed", "old-route", "left-over"}
+
+
+def test_a_deploy_adopts_a_declared_object_that_a_killed_run_has_left(
+    production: Production,
+) -> None:
+    production.state.pop()
+    production.worker["metadata"] |= BY_PULUMI
+    assert production.up(new_setting()) == {UNUSED}
+
+
+def test_a_preview_changes_nothing(production: Production) -> None:
+    add_obsolete_objects(production)
+    production.worker["spec"]["replicas"] = 0
+    assert production.up(new_commit(), preview=True) == set()
+
+
+def test_a_run_that_deploys_nothing_prunes_nothing_and_keeps_manual_changes(
+    production: Production,
+) -> None:
+    production.worker["spec"]["replicas"] = 0
+    production.add_singleton("another")
+    production.state.pop()  # A deploy would stop it, because the worker may be its new name.
+    production.add(Service, "api", {"type": "ClusterIP"})["spec"]["type"] = "NodePort"
+    assert production.up(deploy()) == set()
+    assert production.applied["worker"].ignore_changes == ("*",)
+
+
+def test_a_targeted_run_cleans_up_nothing(production: Production) -> None:
+    add_obsolete_objects(production)
+    production.skipped = "worker"
+    assert production.up(new_setting()) == set()
+
+
+def test_a_run_that_is_targeted_from_the_start_reverts_no_drift(production: Production) -> None:
+    production.add(Service, "api", {"type": "ClusterIP"})["spec"]["type"] = "NodePort"
+    production.skipped = "revision-started"
+    assert production.up(new_setting()) == set()
+
+
+def test_a_deploy_is_refused_before_its_migration_if_the_worker_is_on_a_lost_node(
+    production: Production,
+) -> None:
+    production.cluster.add_pod("worker-1", "worker", "honeydue-2")
+    production.cluster.lose("honeydue-2")
+    with pytest.raises(OpsError, match="honeydue-2"):
+        production.up(new_commit())
+    assert production.cluster.requests == []
+
+
+def test_a_targeted_run_does_not_stop_a_singleton_that_may_have_been_renamed(
+    production: Production,
+) -> None:
+    production.cluster.discard(Deployment, "worker")
+    production.state.pop()
+    old = production.add_singleton("old-worker")
+    production.skipped = "secret"
+    with pytest.raises(OpsError, match="old-worker"):
+        production.up(new_setting())
+    assert old["spec"]["replicas"] == 1
+
+
+def test_a_deploy_backs_up_and_migrates_after_a_running_migration(production: Production) -> None:
+    cluster = production.cluster
+    running = cluster.add(Job, "earlier", metadata={"labels": {NAME: "api-pre-deploy"}})
+    cluster.add_pod_of(running, phase="Running")
+    cluster.later[6] = lambda: finish(running, "Complete")
+    production.up(new_commit())
+    created = [body for method, path, body in cluster.requests if path.startswith("/apis/batch")]
+    assert [job["metadata"]["name"] for job in created if "metadata" in job] == [BACKUP, MIGRATION]
+    assert cluster.clock == 6
+    assert production.history.revisions[-1].status == "deployed"
+
+
+@pytest.mark.parametrize(("job", "jobs"), [(BACKUP, {BACKUP}), (MIGRATION, {BACKUP, MIGRATION})])
+def test_nothing_is_rolled_out_or_cleaned_up_after_a_failed_job(
+    production: Production, job: str, jobs: set[str]
+) -> None:
+    add_obsolete_objects(production)
+    production.failing_job = job
+    before = production.cluster.snapshot()
+    with pytest.raises(OpsError):
+        production.up(new_commit())
+    credentials = {"database-login-backup", "database-bucket-backup"}
+    assert production.cluster.changed_since(before) == jobs | credentials
+    assert "worker" not in production.applied
+    stored = production.applied["revision-finished"].inputs["input"]["revisions"]
+    assert json.loads(stored[-1])["status"] == "failed"
+
+
+@pytest.mark.parametrize("when", ["after the inspection", "during the migration"])
+def test_a_manual_change_during_the_run_is_not_overwritten(
+    production: Production, when: str
+) -> None:
+    def scale() -> None:
+        production.worker["metadata"]["generation"] += 1
+
+    def scale_and_finish(job: Manifest) -> None:
+        if job["kind"] == "Job":
+            scale()
+            finish(job, "Complete")
+
+    if when == "after the inspection":
+        production.meanwhile = scale
+    else:
+        production.cluster.on_create = scale_and_finish
+    with pytest.raises(OpsError, match="worker"):
+        production.up(new_commit())
+    assert "worker" not in production.applied
+
+
+def test_drift_that_the_plan_could_not_show_is_not_overwritten(production: Production) -> None:
+    production.worker["spec"]["replicas"] = 0
+    production.cluster.lose("honeydue-1")
+    production.meanwhile = production.cluster.health.clear
+    with pytest.raises(OpsError, match="worker"):
+        production.up(new_setting())
+    assert "worker" not in production.applied
+
+
+@pytest.mark.parametrize(
+    ("machine", "process"),
+    [
+        ("another-laptop", os.getpid),
+        ("another-laptop", lambda: 4_194_000),
+        (socket.gethostname(), os.getppid),
+    ],
+    ids=["same process ID", "no such process here", "same machine"],
+)
+def test_nothing_changes_while_another_command_holds_the_lock(
+    production: Production,
+    machine: str,
+    process: Callable[[], int],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.delenv(operation.IGNORE_LOCK, raising=False)
+    holder = {"title": "rebuild", "user": "anna", "machine": machine, "process": process()}
+    production.cluster.add(ConfigMap, lock.NAME, data={"by": json.dumps(holder)})
+    with pytest.raises(OpsError, match="anna"):
+        production.up(new_setting())
+    assert (production.applied, production.cluster.requests) == ({}, [])
+
+
+@pytest.mark.parametrize(
+    ("wanted", "kept"),
+    [
+        (Deploy(no_verify=True), False),
+        (Restore(action="rollback", revision=9, no_verify=True), True),
+    ],
+)
+def test_a_deploy_prunes_the_registry_and_a_rollback_does_not(
+    production: Production,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    wanted: Deploy | Restore,
+    kept: bool,
+) -> None:
+    settings = sample.settings()
+    old, new = (tmp_path / "honeydue-api" / tag for tag in ("fffffff", sample.CONFIG["release"]))
+    old.parent.mkdir()
+    for image in (old, new):
+        image.write_text(digest(image.name))
+    listener = Listener(FakeRegistry(tmp_path).wsgi_app).start()
+    monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
+    try:
+        production.up(Plan(history_of(KEPT), settings, wanted))
+    finally:
+        listener.stop()
+    assert (old.exists(), new.exists()) == (kept, True)
