@@ -1,0 +1,105 @@
+"""Test which pods and nodes a drain or a removal leaves alone."""
+
+from __future__ import annotations
+
+import pytest
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes.client import HANDS_OVER, SYSTEM
+from honeydue.errors import NodeError
+from tests.support.fake_api import FakeApi
+
+DAEMON = {"namespace": SYSTEM, "ownerReferences": [{"kind": "DaemonSet"}]}
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeApi:
+    cluster = FakeApi()
+    cluster.own_the_clock(monkeypatch)
+    return cluster
+
+
+def add_redis(cluster: FakeApi, node: str) -> None:
+    cluster.add(Deployment, "redis")
+    cluster.add_pod("redis-1", "redis", node, metadata={"labels": {HANDS_OVER: "true"}})
+
+
+def test_a_drain_evicts_only_the_nodes_running_pods_and_stops_its_traefik_last(
+    cluster: FakeApi,
+) -> None:
+    for number in (1, 2):
+        cluster.add(Deployment, f"api-{number}")
+        cluster.add_pod(f"api-{number}", "api", f"honeydue-{number}")
+        cluster.add_pod(f"traefik-{number}", "traefik", f"honeydue-{number}", metadata=DAEMON)
+    cluster.add_pod("coredns", "coredns", metadata={"namespace": SYSTEM})
+    cluster.add_pod("daemon", "daemon", metadata=DAEMON)
+    cluster.add_pod("failed-job", "cleanup", status={"phase": "Failed"})
+    add_redis(cluster, "honeydue-2")
+    before = cluster.snapshot()
+    cluster.drain("honeydue-1")
+    assert cluster.changed_since(before) == {"api-1", "coredns", "traefik-1"}
+    assert cluster.requests[-1][1].endswith("/traefik-1")
+    assert [node.name for node in cluster.nodes().values() if node.cordoned] == ["honeydue-1"]
+
+
+def test_a_pod_that_its_budget_protects_is_never_deleted_and_keeps_its_traefik(
+    cluster: FakeApi,
+) -> None:
+    cluster.add_pod("api-1", "api")
+    cluster.add_pod("traefik-1", "traefik", metadata=DAEMON)
+    cluster.evictable = lambda _: False
+    cluster.later[3] = lambda: cluster.skip(3600)
+    before = cluster.snapshot()
+    with pytest.raises(NodeError):
+        cluster.drain("honeydue-1")
+    assert cluster.changed_since(before) == set()
+
+
+def test_redis_is_never_evicted_and_a_drain_fails_until_a_rollout_has_moved_it(
+    cluster: FakeApi,
+) -> None:
+    add_redis(cluster, "honeydue-1")
+    cluster.add_pod("api-1", "api")
+    cluster.later[3] = lambda: cluster.skip(3600)
+    before = cluster.snapshot()
+    with pytest.raises(NodeError, match="redis-1"):
+        cluster.drain("honeydue-1")
+    assert cluster.changed_since(before) == {"redis"}
+    cluster.later[cluster.clock + 3] = lambda: cluster.discard(Pod, "redis-1")
+    cluster.drain("honeydue-1")
+    assert cluster.names(Pod) == set()
+
+
+def test_redis_keeps_its_pod_and_volume_on_the_only_node(cluster: FakeApi) -> None:
+    cluster.listed = {"honeydue-1": cluster.listed["honeydue-1"]}
+    add_redis(cluster, "honeydue-1")
+    before = cluster.snapshot()
+    cluster.drain("honeydue-1")
+    assert cluster.changed_since(before) == set()
+
+
+def test_a_terminating_traefik_may_finish_and_its_successor_is_kept(cluster: FakeApi) -> None:
+    terminating = {**DAEMON, "deletionTimestamp": "2027-01-01T00:00:00Z"}
+    cluster.add_pod("old", "traefik", metadata=terminating)
+    cluster.later = {
+        3: lambda: cluster.add_pod("new", "traefik", metadata=DAEMON),
+        9: lambda: cluster.discard(Pod, "old", SYSTEM),
+    }
+    cluster.terminate_traefik("honeydue-1")
+    assert (cluster.clock, cluster.names(Pod, SYSTEM)) == (9, {"new"})
+
+
+def test_a_removal_that_cannot_be_confirmed_is_an_error(cluster: FakeApi) -> None:
+    for name in cluster.listed:
+        cluster.lose(name)
+    with pytest.raises(NodeError):
+        cluster.remove("honeydue-2")
+
+
+def test_no_manager_is_taken_down_while_etcds_members_are_unknown(cluster: FakeApi) -> None:
+    """A member without a Node would otherwise be missing from the count."""
+    cluster.unresponsive.add("/db/info")
+    cluster.later[3] = lambda: cluster.skip(3600)
+    with pytest.raises(NodeError):
+        cluster.require_quorum_without("honeydue-1", leaves=True)
