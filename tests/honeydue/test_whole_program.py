@@ -20,7 +20,7 @@ from tests.support import sample
 from tests.support.golden import agrees
 from tests.support.program import MAIN, rerun, run, shows
 from tests.support.provider_outputs import vendor
-from tests.support.recording import SECRET, Recorded
+from tests.support.recording import Recorded, plaintext
 from tests.support.sample import EVERYTHING
 
 pytestmark = pytest.mark.usefixtures("vendors")
@@ -155,11 +155,16 @@ def test_pulumi_state_has_no_plaintext_secrets() -> None:
             assert not shows(clear, secret), f"{request.get('name')} shows {secret}…"
 
 
-def plaintext(value: Any) -> str:
-    """All text that is not marked as secret."""
-    if isinstance(value, dict):
-        return "" if SECRET in value.values() else "\n".join(map(plaintext, value.values()))
-    return "\n".join(map(plaintext, value)) if isinstance(value, list) else str(value)
+def test_every_export_that_contains_a_key_is_encrypted() -> None:
+    recording = run(EVERYTHING)
+    exports = recording.exports
+    with_keys = {name for name in exports if shows(str(exports[name]), "canary-")}
+    assert "adminKubeconfig" in with_keys
+    assert with_keys == recording.secret_exports
+
+
+def test_the_output_of_a_build_is_encrypted_because_it_may_show_a_secret() -> None:
+    assert "stderr" in run().named("release").additional_secret_outputs
 
 
 def test_only_builds_get_the_token_that_may_write() -> None:

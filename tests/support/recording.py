@@ -77,6 +77,8 @@ class Recording:
     """URN → the outputs passed to `register_outputs`."""
     exports: Properties = field(default_factory=dict)
     """The values passed to `pulumi.export`. Unknown values appear as Pulumi's Unknown."""
+    secret_exports: set[str] = field(default_factory=set)
+    """The names of the exports that Pulumi encrypts."""
     requests: list[Properties] = field(default_factory=list)
     """All requests to the engine, in wire format."""
 
@@ -112,6 +114,13 @@ class Recording:
             if urn in by_urn:
                 todo.extend(by_urn[urn].depends_on)
         return seen
+
+
+def plaintext(value: Any) -> str:
+    """All text that is not marked as secret."""
+    if isinstance(value, dict):
+        return "" if SECRET in value.values() else "\n".join(map(plaintext, value.values()))
+    return "\n".join(map(plaintext, value)) if isinstance(value, list) else str(value)
 
 
 def no_outputs(_: Recorded) -> Mapping[str, Any]:
@@ -192,6 +201,7 @@ class _Monitor(mocks.MockMonitor):
         self._recording.requests.append(json_format.MessageToDict(request))
 
     def RegisterResourceOutputs(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
+        self._recording.requests.append(json_format.MessageToDict(request))
         plain, _ = _plain(json_format.MessageToDict(request.outputs))
         self._recording.component_outputs[request.urn] = plain
         for recorded in self._recording:
@@ -253,10 +263,16 @@ def record(
     # Match Pulumi's Python host. Otherwise asyncio logs an error for each output that awaited it.
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
 
-    def run() -> pulumi.Output[None]:
+    async def note_secrets(exports: Properties) -> None:
+        for name, value in exports.items():
+            if await pulumi.Output.from_input(value).is_secret():
+                recording.secret_exports.add(name)
+
+    def run() -> pulumi.Output[Any]:
         program()
         exports = getattr(runtime_settings.get_root_resource(), "outputs", {})
-        return pulumi.Output.all(**exports).apply(recording.exports.update)
+        values = pulumi.Output.all(**exports).apply(recording.exports.update)
+        return pulumi.Output.all(values, note_secrets(exports))
 
     @_event_loop()
     def run_with_mocks() -> None:
