@@ -68,7 +68,7 @@ def test_immutable_configuration_is_named_by_hash_and_retained() -> None:
             name = resource.inputs["metadata"]["name"]
             hashed = re.search("-[0-9a-f]{10}$", name) is not None
             assert hashed == bool(resource.inputs.get("immutable")), name
-            if re.match("honeydue-(config|secrets)-", name):
+            if re.match("honeydue-(config|files|secrets|redis-config)-", name):
                 assert resource.retain_on_delete, name
 
 

@@ -42,8 +42,10 @@ def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
 def test_server_ignores_changes_of_image_type_location_and_user_data(production: Recording) -> None:
     """Changing one of these inputs would replace the server or power it off."""
     (key,) = production.all("SshKey")
+    assert key.delete_before_replace, "its name is unique"
     for server in production.all("Server"):
         assert server.inputs["deleteProtection"], "until it has left"
+        assert server.inputs["rebuildProtection"]
         assert {*server.ignore_changes} == {
             *("image", "location", "serverType", "sshKeys", "userData")
         }
@@ -71,6 +73,9 @@ def test_addresses_and_network_outlive_the_servers(production: Recording) -> Non
         assert address.ignore_changes == ("location",), "it cannot move"
     network = production.one("hcloud:index/network:Network")
     assert network.protect
+    assert production.one("NetworkSubnet").protect
+    (request,) = (one for one in production.requests if one.get("type") == network.type)
+    assert request["replaceOnChanges"] == ["name"], "so that renaming the cluster is refused"
     assert network.inputs["deleteProtection"]
 
 

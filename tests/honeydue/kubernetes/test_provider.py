@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import tempfile
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pulumi
 import pytest
@@ -15,7 +18,7 @@ from honeydue.config.changes import value
 from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import admission
-from honeydue.kubernetes.provider import never_empty
+from honeydue.kubernetes.provider import never_empty, remove_copies
 from honeydue.kubernetes.traefik_values import traefik_values
 from rehearsal.traffic import chart
 from tests.support.declared import declared, workloads
@@ -34,6 +37,18 @@ def test_another_kubeconfig_replaces_nothing_and_no_preview_hides_a_dead_cluster
 def test_an_empty_kubeconfig_never_becomes_the_operators_own_context(empty: str) -> None:
     with pytest.raises(pulumi.RunError, match="kubeconfig is empty"):
         never_empty(empty)
+
+
+def test_only_temporary_copies_of_this_clusters_admin_kubeconfig_are_deleted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    ours, theirs = (b"client-key-data: " + base64.b64encode(key) for key in (b"ours", b"theirs"))
+    kept = {"kubeconfig1": theirs, "kubeconfig2": b"\xff", "saved-kubeconfig": ours}
+    for name, content in {**kept, "kubeconfig3": ours}.items():
+        (tmp_path / name).write_bytes(content)
+    remove_copies("ours")
+    assert {file.name for file in tmp_path.iterdir()} == kept.keys()
 
 
 def test_every_object_has_a_fixed_name_and_is_deleted_with_the_namespace() -> None:

@@ -1,0 +1,102 @@
+"""Test when database.sh deletes backups or a database, with fake tools.
+
+test_database_sh.py tests the same script with the real PostgreSQL and restic.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from honeydue.application.database_jobs import SCRIPT
+
+TOOL: Final = """#!/bin/sh
+call="${0##*/} $*"
+echo "$call" | head -n 1 >> "$HOME/calls"
+case $call in
+  $FAILING) exit "$CODE" ;;
+  "psql "*--command=*) ;;
+  "psql "*) cat > /dev/null ;;
+  "pg_restore --list "*) echo "; Archive created at 02:30" ;;
+  "pg_restore --create "*) echo "CREATE DATABASE live WITH ENCODING = 'UTF8';" ;;
+  "pg_restore "*" database") [ -z "$MISSING" ] || echo "$MISSING" ;;
+esac
+"""
+A_TABLE: Final = "-- Name: tasks; Type: TABLE; Schema: public; Owner: app"
+
+
+def step(
+    home: Path, name: str, failing: str = "nothing", code: int = 1, **variables: str
+) -> tuple[bool, list[str]]:
+    """Return whether the step succeeds, and its calls. Calls that match `failing` fail."""
+    (home / "tool").write_text(TOOL)
+    (home / "tool").chmod(0o755)
+    for tool in ("restic", "psql", "pg_dump", "pg_restore", "createdb", "dropdb"):
+        (home / tool).symlink_to("tool")
+    for file in ("database", "size"):
+        (home / file).touch()
+    environment = {
+        "PATH": f"{home}:{os.defpath}",
+        "HOME": str(home),
+        "FAILING": failing,
+        "CODE": str(code),
+        "PGHOST": "db",
+        "PGDATABASE": "live",
+        "INTO": "restored",
+        "SESSION_POOLER": "true",
+        **variables,
+    }
+    command = ["bash", str(SCRIPT), name]
+    done = subprocess.run(command, env=environment, input=b"", capture_output=True, check=False)
+    return done.returncode == 0, (home / "calls").read_text().splitlines()
+
+
+def test_old_backups_are_forgotten_last_and_only_beyond_the_retention(tmp_path: Path) -> None:
+    succeeded, calls = step(tmp_path, "store")
+    assert succeeded
+    assert [call.split()[1] for call in calls] == ["cat", "unlock", "backup", "forget"]
+    retention = {"--keep-within=8d", "--keep-daily=14", "--keep-weekly=8", "--keep-monthly=12"}
+    assert {*retention, "--group-by=paths"} <= set(calls[-1].split())
+
+
+def test_a_failed_upload_fails_the_backup_and_forgets_nothing(tmp_path: Path) -> None:
+    succeeded, calls = step(tmp_path, "store", failing="restic backup *")
+    assert (succeeded, calls[-1].split()[1]) == (False, "backup")
+
+
+@pytest.mark.parametrize(("code", "is_missing"), [(10, True), (12, False)])
+def test_only_a_missing_repository_is_initialized(
+    tmp_path: Path, code: int, is_missing: bool
+) -> None:
+    _, calls = step(tmp_path, "store", failing="restic cat *", code=code)
+    assert ("restic init" in calls) == is_missing
+
+
+@pytest.mark.parametrize(
+    ("variables", "succeeds", "dropped"),
+    [
+        pytest.param({}, True, [], id="complete"),
+        pytest.param({"MISSING": A_TABLE}, False, ["dropdb restored"], id="incomplete"),
+        pytest.param({"MISSING": A_TABLE, "FORCE": "1"}, True, [], id="forced"),
+    ],
+)
+def test_a_restore_drops_only_its_own_incomplete_database(
+    tmp_path: Path, variables: dict[str, str], succeeds: bool, dropped: list[str]
+) -> None:
+    succeeded, calls = step(tmp_path, "restore", "nothing", 1, **variables)
+    assert (succeeded, [call for call in calls if call.startswith("dropdb")]) == (succeeds, dropped)
+    assert not [call for call in calls if "live" in call]
+
+
+@pytest.mark.parametrize("force", ["", "1"])
+def test_a_restore_neither_fills_nor_drops_a_database_that_exists(
+    tmp_path: Path, force: str
+) -> None:
+    succeeded, calls = step(tmp_path, "restore", failing="psql *into=restored", FORCE=force)
+    assert not succeeded
+    assert calls[-1].endswith("into=restored")
+    assert sum("restored" in call for call in calls) == 1
