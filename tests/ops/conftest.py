@@ -12,6 +12,7 @@ import pytest
 from honeydue.diagnostics import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
+from tests.support.fake_production import FakeClouds, FakeProduction
 from tests.support.minimal_stack import Production, environment
 
 
@@ -57,3 +58,14 @@ def production(
     )
     with fake.serving(port):
         yield fake
+
+
+@pytest.fixture(scope="session")
+def clouds(tmp_path_factory: pytest.TempPathFactory) -> FakeClouds:
+    return FakeClouds(tmp_path_factory.mktemp("clouds"))
+
+
+@pytest.fixture
+def prod(clouds: FakeClouds, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeProduction:
+    """Provide three healthy managers behind fake APIs, and point the commands at them."""
+    return FakeProduction(tmp_path, clouds, monkeypatch)

@@ -1,0 +1,308 @@
+"""A fake of Pulumi's CLI and Automation API, which keeps the state of one stack in memory.
+
+Like Pulumi, it encrypts only the values that are marked as secrets, and rejects a state whose
+resources are out of order. It has no engine: an update is recorded, and changes no resource.
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+import os
+import re
+import subprocess
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final
+
+import pytest
+import yaml
+from pulumi import automation
+from pulumi.automation import events
+
+from honeydue.config import operation
+from honeydue.errors import OpsError
+
+Resource = dict[str, Any]
+
+STACK: Final = "prod"
+_MARK: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
+
+
+def _encrypt(text: str) -> str:
+    return "v1:" + b64encode(text.encode()[::-1]).decode()
+
+
+def _decrypt(ciphertext: str) -> str:
+    return b64decode(ciphertext.removeprefix("v1:"))[::-1].decode()
+
+
+def secure(text: str) -> dict[str, str]:
+    """Return a secret in the format of a stack file."""
+    return {"secure": _encrypt(text)}
+
+
+def secret(value: object) -> dict[str, str]:
+    """Return a secret in the format of the state."""
+    return {**_MARK, "ciphertext": _encrypt(json.dumps(value))}
+
+
+def urn(type_: str, name: str) -> str:
+    return f"urn:pulumi:{STACK}::honeydue::{type_}::{name}"
+
+
+def resource(type_: str, name: str, inputs: Any = None, **fields: Any) -> Resource:
+    """Return a state entry. Its outputs equal its inputs, unless `fields` has others."""
+    return {
+        "urn": urn(type_, name),
+        "type": type_,
+        "custom": not type_.startswith(("honeydue:", "pulumi:pulumi:")),
+        "inputs": inputs or {},
+        "outputs": copy.deepcopy(inputs or {}),
+        **fields,
+    }
+
+
+def read_config(file: Path) -> dict[str, Any]:
+    """Return the settings in a stack file, with their secrets decrypted."""
+
+    def decrypted(node: dict[str, Any]) -> Any:
+        return _decrypt(node["secure"]) if node.keys() == {"secure"} else node
+
+    config = _load(file).get("config") or {}
+    return dict(json.loads(json.dumps(config), object_hook=decrypted))
+
+
+def with_settings(config: Mapping[str, Any], change: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of the config with these paths set, as by `pulumi config set --path`."""
+    result = copy.deepcopy(dict(config))
+    for path, value in change.items():
+        *parents, last = (
+            int(key) if key.isdigit() else key for key in re.findall(r"[^.\[\]]+", path)
+        )
+        section: Any = result
+        for key in parents:
+            section = section[key] if isinstance(key, int) else section.setdefault(key, {})
+        section[last] = value
+    return result
+
+
+def _load(file: Path) -> dict[str, Any]:
+    return dict(yaml.load(file.read_text(), yaml.CSafeLoader))
+
+
+@dataclass(frozen=True)
+class Update:
+    """What a `pulumi up` was started with."""
+
+    operation: operation.Operation
+    config: dict[str, Any]
+    resources: list[Resource]
+    exclude: list[str]
+
+
+@dataclass
+class FakePulumi:
+    resources: list[Resource] = field(default_factory=list)
+    pending: list[dict[str, Any]] = field(default_factory=list)
+    declared: list[Resource] = field(default_factory=list)
+    """The resources of the program. A preview plans to create those that are not in the state."""
+    steps: list[tuple[str, str, str]] = field(default_factory=list)
+    """Other steps that a preview reports, as (operation, type, name)."""
+    lock: str = ""
+    """The holder of the stack's lock, such as `anna@laptop (pid 1)`."""
+    running_update: str = ""
+    """The user whose update is running. Pulumi Cloud reports this instead of a lock."""
+    updates: list[Update] = field(default_factory=list)
+    refreshed: list[str] = field(default_factory=list)
+    """The types of the resources that were refreshed."""
+    command_lines: list[str] = field(default_factory=list)
+    exists: Callable[[Resource], bool] = lambda _: True
+    """Whether a refresh finds this resource."""
+    during_update: Callable[[], object] = lambda: None
+
+    def install(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
+        """Replace Pulumi in this process. `folder` gets the binary that `ops` looks for."""
+        folder.mkdir()
+        (folder / "pulumi").write_text("#!/bin/sh\nexit 1\n")
+        (folder / "pulumi").chmod(0o755)
+        monkeypatch.setenv("PATH", str(folder), prepend=os.pathsep)
+        real_run = subprocess.run
+
+        def run(words: Any, **options: Any) -> Any:
+            if words[0] != "pulumi":
+                return real_run(words, **options)
+            if words[1] == "version":
+                return subprocess.CompletedProcess(words, 0, b"v3.226.0")
+            try:
+                return subprocess.CompletedProcess(words, 0, self._cli(words, options["input"]), "")
+            except _CliError as error:
+                return subprocess.CompletedProcess(words, 255, "", f"error: {error}")
+
+        monkeypatch.setattr(subprocess, "run", run)
+        for name in ("preview", "up", "refresh", "cancel"):
+            monkeypatch.setattr(automation.Stack, name, getattr(self, f"_{name}"))
+        monkeypatch.setattr(automation.Stack, "history", lambda *_, **__: [])
+
+    def named(self, name: str) -> Resource:
+        """Return the only resource with this name, with its secrets decrypted."""
+
+        def decrypted(node: dict[str, Any]) -> Any:
+            return json.loads(_decrypt(node["ciphertext"])) if "ciphertext" in node else node
+
+        (entry,) = (entry for entry in self.resources if entry["urn"].endswith(f"::{name}"))
+        return dict(json.loads(json.dumps(entry), object_hook=decrypted))
+
+    def forget(self, *types: str) -> None:
+        self.resources = [entry for entry in self.resources if not entry["type"].startswith(types)]
+
+    # The CLI
+
+    def _cli(self, words: list[str], stdin: str) -> str:
+        self.command_lines.append(" ".join(words))
+        words = [part for word in words[1:] for part in word.split("=", 1)]
+
+        def option(name: str) -> str:
+            return words[words.index(name) + 1]
+
+        match words:
+            case ["whoami", *_]:
+                return json.dumps({"url": "s3://state"})
+            case ["config", "--json", "--show-secrets", *_]:
+                return _show_config(Path(option("--config-file")))
+            case ["config", "get", key, *_]:
+                return str(read_config(Path(option("--config-file")))[key])
+            case ["config", "set", "--secret", "--path", path, *_]:
+                _set_secret(Path(option("--config-file")), path, stdin.removesuffix("\n"))
+                return ""
+            case ["stack", action, *_]:
+                return self._stack(action, stdin, show_secrets="--show-secrets" in words)
+        raise AssertionError(f"the fake has no command {words}")
+
+    def _stack(self, action: str, stdin: str, *, show_secrets: bool) -> str:
+        if action == "export":
+            return self._export(show_secrets=show_secrets)
+        if action == "import":
+            self._require_no_lock()
+            self._import(stdin)
+        if action == "init":
+            self._require_no_lock()
+            raise _CliError("the stack already exists")
+        if self.running_update:
+            return f"Started: 10 seconds ago\n  Requested By: {self.running_update}\n"
+        return ""
+
+    def _require_no_lock(self) -> None:
+        if self.lock:
+            raise _CliError(
+                "the stack is currently locked by 1 lock(s).\n"
+                f"  1.json: created by {self.lock} at 2026-12-01T03:00:00Z"
+            )
+
+    def _export(self, *, show_secrets: bool) -> str:
+        def shown(node: dict[str, Any]) -> dict[str, Any]:
+            if show_secrets and "ciphertext" in node:
+                return {**_MARK, "plaintext": _decrypt(node["ciphertext"])}
+            return node
+
+        deployment = {
+            "secrets_providers": {"type": "passphrase", "state": {"salt": "v1:salt"}},
+            "resources": json.loads(json.dumps(self.resources), object_hook=shown),
+            "pending_operations": self.pending,
+        }
+        return json.dumps({"version": 3, "deployment": deployment})
+
+    def _import(self, text: str) -> None:
+        def encrypted(node: dict[str, Any]) -> dict[str, Any]:
+            if _MARK.items() <= node.items() and "plaintext" in node:
+                return secret(json.loads(node["plaintext"]))
+            return node
+
+        resources = json.loads(text, object_hook=encrypted)["deployment"]["resources"]
+        _require_integrity(resources)
+        self.resources = resources
+        self.pending = []
+
+    # The Automation API
+
+    def _preview(self, *, program: Callable[[], None], on_event: Any, **options: Any) -> Any:
+        program()
+        for op, type_, name in self.steps:
+            step = {"op": op, "type": type_, "urn": urn(type_, name), "provider": ""}
+            on_event(_event(resourcePreEvent={"metadata": step}))
+        known = {entry["urn"] for entry in self.resources if not entry.get("pendingReplacement")}
+        steps = [
+            {"op": "same" if entry["urn"] in known else "create", "urn": entry["urn"]}
+            | {"newState": entry}
+            for entry in self.declared
+        ]
+        plans = {
+            entry["urn"]: {"goal": {"inputDiff": {"adds": entry["inputs"]}}}
+            | {"state": entry["outputs"]}
+            for entry in self.declared
+        }
+        if "plan" in options:
+            Path(options["plan"]).write_text(json.dumps({"resourcePlans": plans}))
+        return SimpleNamespace(stdout=json.dumps({"steps": steps}))
+
+    def _up(self, *, program: Callable[[], None], on_event: Any, **options: Any) -> None:
+        assert not self.lock, "Pulumi would refuse this update"
+        try:
+            program()
+        except OpsError as error:
+            failure = {"message": str(error), "severity": "error", "color": "never"}
+            on_event(_event(diagnosticEvent=failure))
+            raise automation.CommandError(automation.CommandResult("", "", 255)) from None
+        config = read_config(Path(options["config_file"]))
+        resources = copy.deepcopy(self.resources)
+        self.updates.append(Update(operation.current(), config, resources, options["exclude"]))
+        self.during_update()
+
+    def _refresh(self, *, target: list[str] | None, **_: Any) -> None:
+        targets = [entry for entry in self.resources if not target or entry["urn"] in target]
+        self.refreshed += [entry["type"] for entry in targets]
+        gone = [entry for entry in targets if not self.exists(entry)]
+        self.resources = [entry for entry in self.resources if entry not in gone]
+
+    def _cancel(self) -> None:
+        self.lock = ""
+
+
+class _CliError(Exception):
+    pass
+
+
+def _event(**content: Any) -> events.EngineEvent:
+    return events.EngineEvent.from_json({"sequence": 0, "timestamp": 0, **content})
+
+
+def _show_config(file: Path) -> str:
+    entries: dict[str, Any] = {}
+    for key, value in read_config(file).items():
+        entries[key] = {"value": value if isinstance(value, str) else json.dumps(value)}
+        if isinstance(value, dict | list):
+            entries[key]["objectValue"] = value
+    return json.dumps(entries)
+
+
+def _set_secret(file: Path, path: str, text: str) -> None:
+    document = _load(file)
+    document["config"] = with_settings(document["config"], {path: secure(text)})
+    file.write_text(yaml.dump(document, Dumper=yaml.CSafeDumper))
+
+
+def _require_integrity(resources: list[Resource]) -> None:
+    """Apply the rules of `Snapshot.VerifyIntegrity` in Pulumi's pkg/resource/deploy."""
+    earlier: set[str] = set()
+    for entry in resources:
+        needed = {entry.get("parent"), entry.get("provider"), entry.get("deletedWith")}
+        needed.update(entry.get("dependencies") or ())
+        needed.update(*(entry.get("propertyDependencies") or {}).values())
+        if missing := needed - earlier - {None, ""}:
+            raise _CliError(f"{entry['urn']} refers to the missing resources {missing}")
+        if entry["urn"] in earlier and not entry.get("delete"):
+            raise _CliError(f"duplicate resource {entry['urn']}")
+        earlier |= {entry["urn"], f"{entry['urn']}::{entry.get('id')}"}
