@@ -1,0 +1,377 @@
+"""Test what `ops rebuild` erases, powers off and overwrites, and what it leaves alone.
+
+The Pulumi program reinstalls the servers, if the state marks the cluster as discarded. Every test
+also checks that strangers' servers and records are unchanged; see `FakeProduction.ops`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from honeydue.config.operation import Deploy, Restore
+from honeydue.hetzner import outage
+from tests.support.fake_production import (
+    CLOUDFLARE,
+    HETZNER,
+    HOST,
+    K3S_SITE,
+    LABELS,
+    NODES,
+    OWN_ADDRESS,
+    REGISTRY,
+    FakeProduction,
+    deployed,
+)
+from tests.support.fake_pulumi import resource
+from tests.support.vendor_faults import Fault, inject
+
+UNATTENDED = "rebuild --yes --stack prod"
+ALL_STOPPED = [("stop", name) for name in NODES]
+KEYS = {"ca-key", "join-token"}
+
+
+def forgotten(prod: FakeProduction) -> set[str]:
+    """Return the names of the resources that had left the state when `pulumi up` started."""
+    (update,) = prod.pulumi.updates
+    urns = {entry["urn"] for entry in prod.clouds.resources}
+    urns -= {entry["urn"] for entry in update.resources}
+    return {urn.rpartition("::")[2] for urn in urns}
+
+
+def reinstalls(prod: FakeProduction) -> bool:
+    """Return whether the program was asked to erase every server."""
+    (update,) = prod.pulumi.updates
+    return outage.is_rebuild_unfinished(update.resources)
+
+
+def reinstall_is_blocked(prod: FakeProduction, options: str = "") -> bool:
+    return prod.refuses(f"{UNATTENDED} --new-keys {options}")
+
+
+# Which servers are erased
+
+
+def test_one_lost_server_leaves_the_others_running_with_their_data(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    addresses, file = prod.all("primary_ips"), prod.file.read_text()
+
+    assert prod.ops("rebuild --yes") == 0
+
+    assert not reinstalls(prod)
+    assert prod.events == []
+    assert [method for method, _, _ in prod.cluster.requests] == ["POST", "DELETE"], "the lock"
+    assert forgotten(prod) == {"honeydue-2"}
+    assert (prod.all("primary_ips"), prod.file.read_text()) == (addresses, file)
+    assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
+    records = [prod.pulumi.named(f"{name}-a")["inputs"]["name"] for name in NODES]
+    assert [name.partition(".")[0] for name in records] == ["api", "honeydue-2", "api"]
+
+
+def test_servers_that_are_off_are_started_and_not_erased(prod: FakeProduction) -> None:
+    prod.power_off("honeydue-1")
+    prod.power_off("honeydue-3")
+
+    assert prod.ops("rebuild", typed=["y"]) == 0
+
+    assert prod.events == [("start", "honeydue-1"), ("start", "honeydue-3")]
+    assert not reinstalls(prod)
+    assert forgotten(prod) == set()
+
+
+def test_an_unready_node_only_leaves_dns(prod: FakeProduction) -> None:
+    prod.crash("honeydue-3")
+
+    assert prod.ops(UNATTENDED) == 0
+
+    assert (prod.events, reinstalls(prod), prod.in_dns()) == ([], False, NODES[:2])
+
+
+def test_an_unreachable_cluster_is_not_treated_as_lost(prod: FakeProduction) -> None:
+    prod.crash(*NODES)
+    assert prod.refuses(UNATTENDED)
+
+
+def test_a_lost_quorum_recreates_the_cluster_with_its_keys(prod: FakeProduction) -> None:
+    prod.lose("honeydue-1", "honeydue-2")
+    was_recorded: list[bool] = []
+    prod.clouds.datacenter.stop.side_effect = lambda _: was_recorded.append(
+        outage.is_rebuild_unfinished(prod.pulumi.resources) and not prod.stack.outputs()
+    )
+
+    assert prod.ops("rebuild", typed=["prod"]) == 0
+
+    assert reinstalls(prod)
+    assert prod.server("honeydue-3")["power"] == "off"
+    assert was_recorded == [True], "an interrupted rebuild must not use the old cluster again"
+    assert forgotten(prod) == {"honeydue-1", "honeydue-2", "namespace"}
+
+
+def test_new_keys_reinstall_every_server_and_keep_the_history(prod: FakeProduction) -> None:
+    prod.hold_lock()  # A thief could hold it, and take it again at once.
+
+    assert prod.ops(f"{UNATTENDED} --new-keys --break-lock") == 0
+
+    assert reinstalls(prod)
+    assert sorted(prod.events) == ALL_STOPPED
+    assert forgotten(prod) == {*KEYS, "namespace"}
+    assert prod.stack.history().revisions == deployed("aaaaaaa").revisions
+    assert prod.in_dns() == NODES
+
+
+def test_with_new_keys_the_survivors_serve_until_the_orders_are_delivered(
+    prod: FakeProduction,
+) -> None:
+    prod.lose("honeydue-2")
+    prod.clouds.add_server("honeydue-4", LABELS | {"role": "agent"})  # It is not in the settings.
+    prod.power_off("honeydue-3")  # It has the old cluster's data, and must stay off.
+
+    assert prod.ops(f"{UNATTENDED} --new-keys") == 0
+
+    assert prod.events == [("stop", "honeydue-4")]
+
+
+def test_a_lost_state_adopts_and_reinstalls_only_this_stacks_servers(prod: FakeProduction) -> None:
+    prod.pulumi.declared = [
+        entry for entry in prod.pulumi.resources if "hcloud" in entry["type"] or not entry["custom"]
+    ]
+    prod.pulumi.declared = [entry | {"outputs": {}} for entry in prod.pulumi.declared]
+    prod.pulumi.resources = []
+    assert prod.refuses("rebuild --yes")
+
+    assert prod.ops(UNATTENDED) == 0
+
+    assert reinstalls(prod)
+    assert sorted(prod.events) == ALL_STOPPED
+    assert prod.pulumi.updates[0].operation == Deploy(action="rebuild")
+    assert prod.setting("honeydue:images") == deployed("aaaaaaa").releases[1].digests
+
+
+@pytest.mark.parametrize("option", ["--build", "--new-keys"])
+def test_a_tag_that_a_thief_could_have_moved_is_not_trusted(
+    prod: FakeProduction, option: str
+) -> None:
+    prod.pulumi.resources = []
+    assert prod.refuses(f"{UNATTENDED} {option}"), "there is no checkout to build from"
+
+
+# Consent
+
+
+@pytest.mark.parametrize(
+    ("options", "typed"),
+    [
+        ("--yes", None),
+        ("--stack prod", None),
+        ("--yes", ["y"]),
+        ("--stack prod", [""]),
+        ("--yes --stack prod --dry-run", None),
+    ],
+)
+def test_no_disk_is_erased_unless_the_operator_names_the_stack(
+    prod: FakeProduction, options: str, typed: list[str] | None
+) -> None:
+    prod.lose("honeydue-1", "honeydue-2")
+    before = prod.snapshot()
+
+    code = prod.ops(f"rebuild {options}", typed=typed)
+
+    assert prod.snapshot() == before
+    assert code == (0 if "--dry-run" in options else 1)
+
+
+@pytest.mark.parametrize("typed", [None, [""]])
+def test_a_replacement_is_not_ordered_without_consent(
+    prod: FakeProduction, typed: list[str] | None
+) -> None:
+    prod.lose("honeydue-2")
+    assert prod.refuses("rebuild", typed)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [lambda prod: prod.lose("honeydue-1"), lambda prod: prod.deploy("aaaaaaa", "bbbbbbb")],
+    ids=["a server is lost", "somebody deploys"],
+)
+def test_consent_ends_if_production_changes_during_the_prompt(
+    prod: FakeProduction, change: Callable[[FakeProduction], None]
+) -> None:
+    assert prod.ops("rebuild --new-keys", typed=["prod"], meanwhile=lambda: change(prod)) == 1
+
+    assert (prod.events, prod.pulumi.updates) == ([], [])
+    assert not outage.is_rebuild_unfinished(prod.pulumi.resources)
+
+
+# Preconditions
+
+
+@pytest.mark.parametrize("host", [HETZNER, CLOUDFLARE, K3S_SITE, REGISTRY])
+def test_nothing_is_erased_while_a_vendor_is_unreachable(prod: FakeProduction, host: str) -> None:
+    del prod.network.apps[host]
+    assert reinstall_is_blocked(prod)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"honeydue:k3s": f"v1.36.5+k3s1@sha256:{'0' * 64}"},
+        {"honeydue:cluster.nodes[0].serverType": "cx43"},
+    ],
+)
+def test_nothing_is_erased_for_settings_that_cannot_be_applied(
+    prod: FakeProduction, change: dict[str, str]
+) -> None:
+    prod.edit(change)
+    assert reinstall_is_blocked(prod)
+
+
+def test_nothing_is_erased_with_a_read_only_token(prod: FakeProduction) -> None:
+    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="token_readonly"))
+    assert reinstall_is_blocked(prod)
+
+
+def test_nothing_is_erased_if_an_image_is_missing_and_cannot_be_built(prod: FakeProduction) -> None:
+    (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
+    assert reinstall_is_blocked(prod)
+
+
+def test_the_servers_keep_running_if_a_build_fails(prod: FakeProduction) -> None:
+    (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
+    prod.install_tool("git", '[ "$3" = cat-file ]')  # It passes the preflight, and nothing else.
+    prod.install_tool("docker", "")
+    assert reinstall_is_blocked(prod)
+
+
+def test_a_dangerous_release_needs_its_own_consent(prod: FakeProduction) -> None:
+    prod.edit({"honeydue:services.api.hosts": ["other"]})
+    prod.network.apps["other.myhoneydue.com"] = prod.network.apps[HOST]
+    assert reinstall_is_blocked(prod, "--from-file")
+
+
+def test_a_token_for_an_empty_project_orders_no_second_cluster(prod: FakeProduction) -> None:
+    prod.lose(*NODES)
+    with prod.clouds.hetzner.store.transaction() as state:
+        state["networks"].clear()
+    assert prod.refuses(UNATTENDED)
+
+
+def test_nothing_is_erased_beside_another_command(prod: FakeProduction) -> None:
+    prod.pulumi.lock = "anna@laptop (pid 1)"
+    assert reinstall_is_blocked(prod)
+    prod.pulumi.lock = ""
+    prod.hold_lock()
+    assert reinstall_is_blocked(prod)
+
+
+def test_a_rebuild_does_not_interfere_with_node_maintenance(prod: FakeProduction) -> None:
+    prod.add_config_map("node-maintenance", {"verb": "restart", "honeydue-1": "reboot 1"})
+    assert prod.refuses(UNATTENDED)
+
+
+# A blocked rebuild
+
+
+@pytest.fixture
+def sold_out(prod: FakeProduction) -> FakeProduction:
+    prod.lose("honeydue-2")
+    prod.clouds.request("PUT", "/_rehearsal/sold-out/all/all")
+    return prod
+
+
+@pytest.mark.parametrize(("options", "typed"), [("", None), ("", ["n"]), ("--yes --dry-run", None)])
+def test_a_blocked_rebuild_changes_no_dns_without_consent(
+    sold_out: FakeProduction, options: str, typed: list[str] | None
+) -> None:
+    assert sold_out.refuses(f"rebuild {options}", typed)
+
+
+def test_a_blocked_rebuild_removes_only_the_lost_node(sold_out: FakeProduction) -> None:
+    sold_out.keep_managers("honeydue-1")
+    sold_out.crash("honeydue-2", "honeydue-3")
+
+    assert sold_out.ops("rebuild --yes") == 4
+
+    assert sold_out.in_dns() == ["honeydue-1"]
+    assert list(sold_out.cluster.listed) == ["honeydue-1", "honeydue-3"]
+    assert (sold_out.events, sold_out.pulumi.updates) == ([], [])
+
+
+def test_a_blocked_rebuild_starts_no_server_of_a_cluster_that_it_would_discard(
+    sold_out: FakeProduction,
+) -> None:
+    sold_out.power_off("honeydue-3")
+    assert sold_out.ops(f"{UNATTENDED} --new-keys") == 4
+    assert (sold_out.events, sold_out.in_dns()) == ([], ["honeydue-1"])
+
+
+def test_dns_is_not_emptied_if_every_server_is_lost(sold_out: FakeProduction) -> None:
+    sold_out.lose("honeydue-1", "honeydue-3")
+    assert sold_out.refuses(UNATTENDED)
+
+
+# Addresses and settings
+
+
+def test_only_the_addresses_of_a_relocated_node_are_released(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    before = prod.all("primary_ips")
+    stuck = before["honeydue-2-ipv6"]["id"]
+    inject(prod.clouds.hetzner, Fault("status", "DELETE", f"/primary_ips/{stuck}"))
+
+    assert prod.ops("rebuild --yes --location fsn1") == 0
+
+    after = prod.all("primary_ips")
+    assert before.keys() - after.keys() == {"honeydue-2-ipv4", "honeydue-2-ipv6"}
+    assert [after[name]["id"] for name in after.keys() - before.keys()] == [stuck]
+    assert forgotten(prod) == {"honeydue-2", "honeydue-2-ipv4", "honeydue-2-ipv6"}
+    assert (prod.events, reinstalls(prod)) == ([], False)
+    nodes = prod.setting("honeydue:cluster.nodes")
+    assert [node.get("location") for node in nodes] == [None, "fsn1", None]
+
+
+def test_no_address_is_released_while_dns_cannot_follow(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    del prod.network.apps[CLOUDFLARE]
+    assert prod.refuses("rebuild --yes --location fsn1")
+
+
+def test_a_rebuild_restores_the_deployed_release_and_keeps_the_operators_edits(
+    prod: FakeProduction,
+) -> None:
+    digests = deployed("aaaaaaa").releases[1].digests
+    other_build = dict.fromkeys(digests, f"sha256:{0:064}")
+    prod.edit({"honeydue:release": "bbbbbbb", "honeydue:images": other_build})
+    file = prod.file.read_text()
+
+    assert prod.ops("rebuild --yes") == 0
+
+    (update,) = prod.pulumi.updates
+    assert update.operation == Restore(action="rebuild", revision=1)
+    assert update.config["honeydue:images"] == digests
+    assert prod.file.read_text() == file
+
+
+def test_the_firewall_admits_a_new_machine_only_after_consent(prod: FakeProduction) -> None:
+    prod.change_address("192.0.2.9")
+    assert prod.refuses("rebuild", ["n"])
+
+    assert prod.ops("rebuild --yes") == 0
+
+    allowed = [f"{OWN_ADDRESS}/32", "192.0.2.9/32"]
+    assert prod.pulumi.updates[0].config["honeydue:operator"]["apiCidrs"] == allowed
+    assert (prod.events, reinstalls(prod)) == ([], False), "the cluster was only out of reach"
+
+
+def test_a_manual_change_that_the_firewall_has_hidden_is_not_reverted_unasked(
+    prod: FakeProduction,
+) -> None:
+    deleted = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "api"}}
+    prod.pulumi.resources.append(resource("kubernetes:apps/v1:Deployment", "api", deleted))
+    prod.edit({"honeydue:services.api.replicas": 3})
+    prod.change_address("192.0.2.9")
+
+    assert prod.ops("rebuild --from-file --yes") == 1
+
+    assert "192.0.2.9/32" in prod.setting("honeydue:operator.apiCidrs"), "the preflight has passed"
+    assert not prod.pulumi.updates
