@@ -1,24 +1,190 @@
-"""A sample of `make faults`, on Pulumi's real engine."""
+"""Test repairs of Pulumi's state. The last two tests use the real engine and inject faults."""
 
 from __future__ import annotations
 
-import os
+import copy
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
-import httpx
 import pytest
 
 from honeydue.errors import OpsError
-from ops.pulumi.engine import Engine
-from ops.vendors.state import complete_state
+from ops.pulumi.backend import Exported
+from ops.vendors.state import complete_state, forget, note_applied
 from rehearsal.environment import STACK
 from rehearsal.serve import control, place
+from tests.support.fake_production import (
+    CLOUDFLARE,
+    HETZNER,
+    LABELS,
+    SECRETS,
+    SERVER,
+    FakeProduction,
+)
+from tests.support.fake_pulumi import resource, secure, urn
 from tests.support.lab import FAILURES, Lab
 
-pytestmark = pytest.mark.long
-
 KILLED, LOST_RESPONSE = FAILURES[1], FAILURES[4]
+VENDORS = ("hcloud:", "cloudflare:")
+
+
+def ids(resources: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    return sorted((one["urn"], one["id"]) for one in resources if one["type"].startswith(VENDORS))
+
+
+def declare_the_state(prod: FakeProduction) -> None:
+    """Make the program declare the resources that the state has now."""
+    for entry in copy.deepcopy(prod.pulumi.resources):
+        entry.pop("id", None)
+        prod.pulumi.declared.append(entry | {"outputs": {}})
+
+
+def test_a_repair_replaces_revoked_tokens_and_stores_the_new_ones_encrypted(
+    prod: FakeProduction,
+) -> None:
+    hcloud, cloudflare = "h" * 64, "c" * 40
+    prod.edit(
+        {"honeydue:hcloudToken": secure(hcloud), "honeydue:cloudflareToken": secure(cloudflare)}
+    )
+
+    complete_state(prod.stack)
+
+    for side in ("inputs", "outputs"):
+        assert prod.pulumi.named("hcloud")[side] == {"token": hcloud}
+        assert prod.pulumi.named("cloudflare")[side] == {"apiToken": cloudflare}
+    assert not prod.plaintext(hcloud, cloudflare, *SECRETS.values())
+
+
+@pytest.mark.parametrize(
+    ("down", "refreshed"),
+    [([], {"hcloud", "cloudflare"}), ([HETZNER], {"cloudflare"}), ([HETZNER, CLOUDFLARE], set())],
+)
+def test_a_repair_refreshes_only_the_vendors_that_respond(
+    prod: FakeProduction, down: list[str], refreshed: set[str]
+) -> None:
+    for host in down:
+        del prod.network.apps[host]
+    before = [entry["urn"] for entry in prod.pulumi.resources]
+
+    complete_state(prod.stack)
+
+    assert {type_.partition(":")[0] for type_ in prod.pulumi.refreshed} == refreshed
+    assert [entry["urn"] for entry in prod.pulumi.resources] == before
+
+
+def test_a_pending_order_is_kept_until_hetzner_can_be_queried(prod: FakeProduction) -> None:
+    complete = ids(prod.pulumi.resources)
+    prod.interrupt(prod.pulumi.named("honeydue-3"))
+    hetzner = prod.network.apps.pop(HETZNER)
+    with pytest.raises(OpsError):
+        complete_state(prod.stack)
+    assert prod.pulumi.pending
+
+    prod.network.apps[HETZNER] = hetzner
+    complete_state(prod.stack)
+
+    assert (ids(prod.pulumi.resources), prod.pulumi.pending) == (complete, [])
+
+
+def test_a_lost_state_is_reconstructed_although_the_first_repair_is_killed(
+    prod: FakeProduction,
+) -> None:
+    before = prod.snapshot()
+    complete, exists = ids(prod.pulumi.resources), prod.pulumi.exists
+    declare_the_state(prod)
+    prod.pulumi.resources = []
+
+    def killed(_: object) -> bool:
+        raise KeyboardInterrupt
+
+    prod.pulumi.exists = killed
+    with pytest.raises(KeyboardInterrupt):
+        complete_state(prod.stack)
+    prod.pulumi.exists = exists
+    complete_state(prod.stack)
+
+    assert ids(prod.pulumi.resources) == complete
+    assert not [one for one in prod.pulumi.resources if one["type"].startswith(("tls:", "random:"))]
+    assert prod.snapshot() | {"state": None} == before | {"state": None}
+    assert not prod.plaintext(*SECRETS.values())
+
+
+def test_a_strangers_server_with_the_same_name_is_not_adopted(prod: FakeProduction) -> None:
+    before = ids(prod.pulumi.resources)
+    prod.pulumi.declared = [resource(SERVER, "new", {"name": "of-another-stack", "labels": LABELS})]
+
+    with pytest.raises(OpsError, match="stack=prod"):
+        complete_state(prod.stack)
+
+    assert ids(prod.pulumi.resources) == before
+
+
+def test_a_server_that_is_in_the_state_is_not_adopted_under_a_second_name(
+    prod: FakeProduction,
+) -> None:
+    """Pulumi would delete it under its first name."""
+    before = ids(prod.pulumi.resources)
+    prod.pulumi.declared = [resource(SERVER, "renamed", {"name": "honeydue-1", "labels": LABELS})]
+
+    complete_state(prod.stack)
+
+    assert ids(prod.pulumi.resources) == before
+
+
+def test_a_resource_is_not_looked_up_by_a_name_that_is_still_unknown(prod: FakeProduction) -> None:
+    before = ids(prod.pulumi.resources)
+    suffix = resource("random:index/randomId:RandomId", "suffix")
+    sources = {"name": [suffix["urn"]]}
+    server = resource(SERVER, "new", {"labels": LABELS}, propertyDependencies=sources)
+    prod.pulumi.declared = [suffix, server]
+    prod.clouds.add_server("unknown", LABELS)
+
+    complete_state(prod.stack)
+
+    assert ids(prod.pulumi.resources) == before
+
+
+def test_only_the_selected_resources_and_those_deleted_with_them_are_forgotten() -> None:
+    state = Exported('{"deployment": {}}')
+    server = urn(SERVER, "node-1")
+    state["resources"] = [
+        resource(SERVER, "node-1"),
+        resource(SERVER, "node-10"),
+        resource(SERVER, "other-node-1"),
+        resource("tls:Key", "key"),
+        resource("honeydue:tls:Keys", "keys"),
+        resource("command:Command", "drain", deletedWith=server),
+        resource("command:Command", "wait", dependencies=[server, urn(SERVER, "node-10")]),
+    ]
+
+    forget(state, "tls:", names=["node-1"])
+
+    names = [entry["urn"].rpartition("::")[2] for entry in state["resources"]]
+    assert names == ["node-10", "other-node-1", "keys", "wait"]
+    assert state["resources"][-1]["dependencies"] == [urn(SERVER, "node-10")]
+
+
+def test_an_applied_setting_is_recorded_encrypted_and_keeps_the_history(
+    prod: FakeProduction,
+) -> None:
+    before = prod.stack.history()
+
+    note_applied(prod.stack, {"honeydue:k3s": "newer"})
+
+    after = prod.stack.history()
+    assert after.infrastructure == {**before.infrastructure, "honeydue:k3s": "newer"}
+    assert (after.revisions[:-1], after.releases) == (before.revisions, before.releases)
+    assert not prod.plaintext(*SECRETS.values())
+
+
+def test_recording_a_setting_does_not_drop_pending_operations(prod: FakeProduction) -> None:
+    prod.interrupt(prod.pulumi.named("honeydue-3"))
+    note_applied(prod.stack, {"honeydue:k3s": "newer"})
+    assert prod.pulumi.pending
+
+
+# With the real engine
 
 
 @pytest.fixture
@@ -28,23 +194,7 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
         yield new_lab
 
 
-@pytest.fixture
-def deployed(lab: Lab) -> Lab:
-    assert lab.up()[0] == 0
-    return lab
-
-
-def test_repair_does_not_adopt_a_foreign_resource_with_the_same_name(lab: Lab) -> None:
-    theirs = {"name": "honeydue", "type": "spread", "labels": {"cluster": "other"}}
-    url = f"{os.environ['HCLOUD_ENDPOINT']}/placement_groups"
-    credentials = {"Authorization": "Bearer any"}
-    record = httpx.post(url, json=theirs, headers=credentials).raise_for_status().json()
-    with pytest.raises(OpsError, match="PlacementGroup nodes-spread cannot be created"):
-        complete_state(lab.stack)
-    assert not lab.stack.backend.export()["resources"]
-    httpx.delete(f"{url}/{record['placement_group']['id']}", headers=credentials).raise_for_status()
-
-
+@pytest.mark.gate
 def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
     zone = "POST /zones//"
     lab.up_through(LOST_RESPONSE, only=("POST /networks", f"{zone}rulesets", "POST /certificates"))
@@ -53,35 +203,7 @@ def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
     lab.up_through(KILLED, only=("POST /servers",))
 
 
-def test_repair_resumes_after_a_kill_at_any_step(
-    deployed: Lab, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    deployed.forget("hcloud:")
-    refresh = Engine.refresh
-    for times in range(2):
-        left = iter([refresh] * times)
-        monkeypatch.setattr(Engine, "refresh", lambda *a, left=left, **o: next(left)(*a, **o))
-        with pytest.raises(StopIteration):  # killed
-            complete_state(deployed.stack)
-    monkeypatch.undo()
-    complete_state(deployed.stack)
-    assert not deployed.differences()
-    assert not deployed.planned()
-
-
-def test_repair_uses_the_configured_tokens_when_the_old_ones_are_revoked(deployed: Lab) -> None:
-    for vendor, setting in (
-        (deployed.hetzner, "hcloudToken"),
-        (deployed.cloudflare, "cloudflareToken"),
-    ):
-        key = f"honeydue:{setting}"
-        vendor.app.revoked.add(deployed.stack.settings.decrypted()[key])
-        deployed.stack.settings.set(key, "n" * 64, secret=True)
-    assert "unable to authenticate" in deployed.pulumi("refresh", "--yes", f"--stack={STACK}")[1]
-    complete_state(deployed.stack)
-    assert not deployed.differences()
-
-
+@pytest.mark.gate
 @pytest.mark.parametrize("when", ["early", "late"])
 def test_a_first_up_resumes_after_a_refused_order(lab: Lab, when: str) -> None:
     control(place(lab.home).hcloud, "PUT", f"/refuse-order/honeydue-1/{when}")

@@ -1,0 +1,37 @@
+"""Test whom `ops` admits to the Kubernetes API, and that it keeps the other rules."""
+
+from __future__ import annotations
+
+from tests.support.fake_production import LABELS, OWN_ADDRESS, FakeProduction
+
+
+def test_one_address_is_added_for_one_port_and_the_other_rules_are_kept(
+    prod: FakeProduction,
+) -> None:
+    before = prod.all("firewalls")["honeydue"]["rules"]
+    assert prod.refuses("allow-ip 192.0.2.9", ["n"])
+
+    for _ in range(2):
+        assert prod.ops("allow-ip 192.0.2.9 --yes") == 0
+
+    *kept, added = prod.all("firewalls")["honeydue"]["rules"]
+    assert kept == before
+    assert (added["port"], added["source_ips"]) == ("6443", ["192.0.2.9/32"])
+    assert prod.setting("honeydue:operator.apiCidrs") == [f"{OWN_ADDRESS}/32", "192.0.2.9/32"]
+
+
+def test_another_stacks_firewall_with_the_same_name_is_unchanged(prod: FakeProduction) -> None:
+    id_ = prod.all("firewalls")["honeydue"]["id"]
+    prod.clouds.request("PUT", f"/v1/firewalls/{id_}", labels=LABELS | {"stack": "other"})
+    before = prod.all("firewalls")
+
+    prod.ops("allow-ip 192.0.2.9 --yes")
+
+    assert prod.all("firewalls") == before
+
+
+def test_yes_does_not_admit_the_address_of_a_ci_runner(prod: FakeProduction) -> None:
+    prod.change_address("192.0.2.9")
+
+    assert prod.refuses("rollback --yes")
+    assert prod.refuses("rollback --yes", ["n"])
