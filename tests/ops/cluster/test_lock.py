@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 from contextlib import suppress
 from unittest import mock
 
@@ -17,6 +18,7 @@ from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
+from tests.support.fake_production import FakeProduction
 from tests.support.minimal_stack import Production, hold_lock, skip_preflight
 
 
@@ -129,3 +131,47 @@ def test_break_lock_removes_the_existing_locks(production: Production) -> None:
 def test_a_forged_lock_is_read(production: Production) -> None:
     hold_lock(production, process=1e999)
     assert "an unknown command" in str(current(production.cluster))
+
+
+def test_a_command_whose_lock_was_broken_does_not_release_the_next_one(
+    prod: FakeProduction,
+) -> None:
+    with acquire_lock(prod.stack, "deploy"):
+        prod.hold_lock(user="ben")
+    assert "ben" in str(current(prod.cluster))
+
+
+def test_the_lock_of_a_process_that_runs_on_this_machine_is_not_offered_for_breaking(
+    prod: FakeProduction,
+) -> None:
+    prod.hold_lock(machine=socket.gethostname(), process=os.getppid())
+    assert prod.refuses("nodes restart --yes", ["y"])
+
+
+def test_the_same_process_id_on_another_machine_is_another_command(prod: FakeProduction) -> None:
+    prod.hold_lock(process=os.getpid())
+    assert prod.refuses("rebuild --new-keys --yes --stack prod")
+
+
+@pytest.mark.parametrize("answer", ["y", "n"])
+def test_locks_of_another_machine_are_broken_only_if_the_operator_confirms_the_kill(
+    prod: FakeProduction, answer: str
+) -> None:
+    prod.hold_lock()
+    prod.ops("restart api", typed=[answer])
+    assert (current(prod.cluster) is None) == (answer == "y")
+
+    prod.cluster.others.pop("configmaps/operation", None)
+    prod.pulumi.lock = "anna@laptop (pid 4194305)"  # No process here has that ID.
+    prod.ops("restart api", typed=[answer])
+    assert (not prod.pulumi.lock) == (answer == "y")
+
+
+def test_pulumis_lock_is_kept_until_its_local_process_has_exited(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prod.pulumi.lock = f"anna@{socket.gethostname()} (pid {os.getpid()})"
+    monkeypatch.setattr("time.sleep", mock.Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        lock.break_pulumi_lock(prod.stack, force=True)
+    assert prod.pulumi.lock

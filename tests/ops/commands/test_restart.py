@@ -9,6 +9,7 @@ import pytest
 
 from honeydue.errors import OpsError, ReleaseError
 from ops.commands.restart import restart
+from tests.support.fake_production import FakeProduction
 from tests.support.fake_stack import FakeStack
 
 
@@ -41,3 +42,10 @@ def test_a_service_that_would_get_no_new_pods_is_refused(
     with pytest.raises(OpsError, match=cause):
         restart(stack, service)
     assert "PATCH" not in [method for method, _, _ in stack.api.requests]
+
+
+def test_no_pod_is_replaced_beside_another_command(prod: FakeProduction) -> None:
+    prod.cluster.others["deployments/api"] = {"metadata": {"name": "api"}, "spec": {"replicas": 1}}
+    prod.pulumi.lock = "anna@laptop (pid 1)"
+    assert prod.refuses("restart api")
+    assert prod.cluster.requests == []

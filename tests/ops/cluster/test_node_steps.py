@@ -1,0 +1,185 @@
+"""Test which server `ops nodes` erases or reboots, and when it must not."""
+
+from __future__ import annotations
+
+import pytest
+
+from honeydue.hetzner import outage
+from honeydue.k3s.releases import CARRIED
+from honeydue.local import waiting
+from tests.support.fake_cluster import pod
+from tests.support.fake_production import NODES, REGISTRY, FakeProduction
+from tests.support.fake_pulumi import resource, secret
+
+REPLACE = "nodes replace honeydue-2 --yes"
+
+
+def user_data(name: str, checksum: str = CARRIED.sha256) -> str:
+    return f"the keys of {name}, and K3s {checksum}"
+
+
+def declare_servers(prod: FakeProduction, checksum: str = CARRIED.sha256) -> None:
+    outputs = {"userData": {name: secret(user_data(name, checksum)) for name in NODES}}
+    prod.pulumi.declared = [resource("honeydue:hetzner:Servers", "nodes", outputs=outputs)]
+
+
+def run_k3s(prod: FakeProduction, name: str, version: str) -> None:
+    prod.cluster.listed[name]["status"]["nodeInfo"]["kubeletVersion"] = version
+
+
+@pytest.fixture(autouse=True)
+def _servers_with_pods(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> None:
+    declare_servers(prod)
+    prod.cluster.pods = [pod(f"api-on-{name}", name) for name in NODES]
+    monkeypatch.setattr(waiting, "POLL_SECONDS", 1000)  # Each wait checks twice, and times out.
+
+
+def test_only_the_named_server_is_erased_once_it_has_no_users_pods_or_vote(
+    prod: FakeProduction,
+) -> None:
+    before, others = prod.all("servers"), ["honeydue-1", "honeydue-3"]
+    boot = prod.clouds.datacenter.rebuild.side_effect
+    in_service: list[tuple[list[str], ...]] = []
+
+    def erase(machine: object) -> None:
+        with_pods = [pod["spec"]["nodeName"] for pod in prod.cluster.pods]
+        in_service.append((prod.in_dns(), with_pods, list(prod.cluster.listed)))
+        boot(machine)
+
+    prod.clouds.datacenter.rebuild.side_effect = erase
+
+    assert prod.ops(REPLACE) == 0
+
+    assert prod.events == [("erase", "honeydue-2")]
+    assert in_service == [(others, others, others)]
+    before["honeydue-2"]["user_data"] = user_data("honeydue-2")
+    assert prod.all("servers") == before, "it is protected again"
+    assert prod.in_dns() == NODES
+    assert not prod.plaintext(user_data("honeydue-2"))
+
+
+@pytest.mark.parametrize("command", ["replace honeydue-2", "upgrade v1.37"])
+def test_declined_maintenance_changes_nothing(prod: FakeProduction, command: str) -> None:
+    assert prod.refuses(f"nodes {command}", ["n"])
+
+
+def test_no_server_is_erased_beside_another_command(prod: FakeProduction) -> None:
+    prod.hold_lock()
+    assert prod.refuses(REPLACE)
+
+
+def test_no_other_server_is_erased_while_an_agent_is_lost(prod: FakeProduction) -> None:
+    prod.keep_managers("honeydue-1")
+    prod.lose("honeydue-3")
+    assert prod.refuses(REPLACE)
+
+
+def test_no_server_is_erased_that_could_not_pull_an_image(prod: FakeProduction) -> None:
+    containers = [{"image": f"{REGISTRY}/admin/honeydue-api@sha256:{0:064}"}]
+    prod.cluster.others["deployments/api"] = {
+        "metadata": {"name": "api", "namespace": "honeydue"},
+        "spec": {"template": {"spec": {"containers": containers}}},
+    }
+    assert prod.refuses(REPLACE)
+
+
+def test_no_server_is_erased_to_install_a_k3s_that_was_not_verified(prod: FakeProduction) -> None:
+    declare_servers(prod, "0" * 64)
+    assert prod.ops(REPLACE) == 1
+    assert (prod.events, prod.in_dns()) == ([], NODES)
+
+
+def test_no_server_is_erased_if_another_manager_fails_during_the_drain(
+    prod: FakeProduction,
+) -> None:
+    def evict(_: str) -> bool:
+        prod.crash("honeydue-3")
+        return True
+
+    prod.cluster.evictable = evict
+
+    assert prod.ops(REPLACE) == 4
+
+    assert (prod.events, list(prod.cluster.listed)) == ([], NODES)
+    assert prod.in_dns() == NODES
+
+
+def test_a_dead_node_that_is_not_replaced_gets_no_users(prod: FakeProduction) -> None:
+    prod.crash("honeydue-2", "honeydue-3")
+    prod.park("honeydue-2")
+
+    assert prod.refuses(REPLACE)
+
+
+def test_a_resumed_replacement_does_not_erase_the_server_again(prod: FakeProduction) -> None:
+    boot = prod.clouds.datacenter.rebuild.side_effect
+    prod.clouds.datacenter.rebuild.side_effect = None  # It boots later than the command waits.
+    assert prod.ops(REPLACE) == 4
+    assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
+    boot(*prod.clouds.datacenter.rebuild.call_args.args)
+
+    assert prod.ops(REPLACE) == 0
+
+    assert prod.clouds.datacenter.rebuild.call_count == 1
+    assert prod.in_dns() == NODES
+
+
+def test_a_failed_reinstall_keeps_the_node_out_of_dns_until_it_is_repeated(
+    prod: FakeProduction,
+) -> None:
+    prod.clouds.request(
+        "PUT", f"/_rehearsal/servers/{prod.server('honeydue-2')['id']}/rebuild-fails"
+    )
+    assert prod.ops(REPLACE) == 4
+    assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
+
+    assert prod.ops(REPLACE) == 0
+
+    assert prod.events == [("erase", "honeydue-2")]
+
+
+def test_an_upgrade_erases_only_older_nodes_and_begins_with_the_managers(
+    prod: FakeProduction,
+) -> None:
+    prod.keep_managers("honeydue-2", "honeydue-3")
+    for name in ("honeydue-1", "honeydue-3"):
+        run_k3s(prod, name, "v1.36.1+k3s1")
+    run_k3s(prod, "honeydue-2", "v1.36.99+k3s1")
+
+    assert prod.ops(f"nodes upgrade {CARRIED.version} --yes") == 0
+
+    assert prod.events == [("erase", "honeydue-3"), ("erase", "honeydue-1")]
+
+
+def test_the_only_manager_is_erased_only_with_the_consent_of_a_rebuild(
+    prod: FakeProduction,
+) -> None:
+    prod.keep_managers("honeydue-1")
+    assert prod.refuses("nodes replace honeydue-1 --yes")
+    assert prod.refuses("nodes replace honeydue-1 --stack prod", ["y", "y"])
+
+    assert prod.ops("nodes replace honeydue-1 --yes --stack prod") == 0
+
+    assert outage.is_rebuild_unfinished(prod.pulumi.updates[0].resources)
+    assert prod.pulumi.named("ca-key")
+
+
+@pytest.mark.parametrize(
+    ("command", "event"),
+    [
+        ("replace honeydue-2", ("erase", "honeydue-2")),
+        ("restart honeydue-1", ("reboot", "honeydue-1")),
+    ],
+)
+def test_other_maintenance_keeps_the_cluster_of_a_single_manager(
+    prod: FakeProduction, command: str, event: tuple[str, str]
+) -> None:
+    prod.keep_managers("honeydue-1")
+    assert prod.ops(f"nodes {command} --yes --stack prod") == 0
+    assert (prod.events, prod.pulumi.updates) == ([event], [])
+
+
+def test_one_of_two_managers_is_not_rebooted(prod: FakeProduction) -> None:
+    prod.keep_managers("honeydue-1", "honeydue-2")
+    assert prod.ops("nodes restart honeydue-2 --yes") == 1
+    assert prod.events == []
