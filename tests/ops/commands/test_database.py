@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 import subprocess
@@ -12,9 +13,11 @@ from types import SimpleNamespace
 from typing import Any, Final
 from unittest import mock
 
+import httpx2
 import pytest
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.batch_v1 import Job
+from werkzeug.wrappers import Response
 
 from honeydue.application.database_jobs import restic_variables
 from honeydue.config.database import DatabaseBackups
@@ -23,7 +26,9 @@ from ops.commands import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache
-from tests.support.fake_cluster import typed
+from tests.support.fake_cluster import pod, typed
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_pulumi import secure
 
 SETTINGS: Final = {
     **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "honeydue"},
@@ -127,3 +132,83 @@ def test_a_job_that_disappears_ends_the_wait(monkeypatch: pytest.MonkeyPatch, th
     )
     with pytest.raises(OpsError, match="was deleted"):
         database.run(stack, "backup")
+
+
+class Jobs:
+    """Configures backups, and ends each Job at once with `condition`."""
+
+    def __init__(self, prod: FakeProduction) -> None:
+        self.condition = "Complete"
+        self.variables: list[dict[str, str]] = []
+        """The variables of each Job that was created."""
+        self._cluster = prod.cluster
+        prod.network.kubernetes = self._respond
+        prod.network.apps["s3.vendor.net"] = Response(status=403)
+        connection = {"host": "db.vendor.net", "name": "app", "user": "app"}
+        secrets = {"password": secure("the-database-password"), "backups": SETTINGS}
+        prod.edit({"honeydue:database": connection | secrets})
+        snapshots = [
+            {"short_id": id_, "paths": [path], "time": f"2026-12-0{day}T03:00:00Z"}
+            for day, id_, path in (
+                (1, "old", "/database"),
+                (2, "new", "/database"),
+                (3, "t", "/rows"),
+            )
+        ]
+        own = "s3:https://s3.vendor.net/honeydue/honeydue-prod"
+        script = (
+            f"[ $1 = snapshots -a $RESTIC_REPOSITORY = {own} ] && echo '{json.dumps(snapshots)}'"
+        )
+        prod.install_tool("restic", script)
+        spec = {"initContainers": [], "containers": [{"name": "step", "env": []}]}
+        for action in ("backup", "verify", "restore"):
+            self._cluster.others[f"cronjobs/database-{action}"] = {
+                "metadata": {"name": f"database-{action}"},
+                "spec": {"jobTemplate": {"spec": {"template": {"spec": spec}}}},
+            }
+
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
+        if request.url.path.endswith("/log"):
+            return httpx2.Response(200)
+        response = self._cluster.respond(request)
+        if request.method == "POST" and request.url.path.endswith("/jobs"):
+            job = self._cluster.others[f"jobs/{response.json()['metadata']['name']}"]
+            job["status"] = {"conditions": [{"type": self.condition, "status": "True"}]}
+            labels = {"batch.kubernetes.io/controller-uid": job["metadata"]["uid"]}
+            self._cluster.pods.append(pod("job", "honeydue-1", "Job", **labels))
+            (container,) = job["spec"]["template"]["spec"]["containers"]
+            self.variables.append({one["name"]: one.get("value", "") for one in container["env"]})
+        return response
+
+
+def test_a_restore_writes_the_chosen_backup_to_a_new_database_that_nothing_uses(
+    prod: FakeProduction,
+) -> None:
+    jobs, file = Jobs(prod), prod.file.read_text()
+
+    assert prod.ops("database restore latest copy --yes") == 0
+    assert prod.ops("database restore old other --server pg2.vendor.net --force --yes") == 0
+
+    assert jobs.variables == [
+        {"SNAPSHOT": "new", "INTO": "copy", "SERVER": "", "FORCE": ""},
+        {"SNAPSHOT": "old", "INTO": "other", "SERVER": "pg2.vendor.net:5432", "FORCE": "yes"},
+    ]
+    assert prod.file.read_text() == file
+
+
+def test_nothing_is_restored_without_consent_or_from_an_unknown_backup(
+    prod: FakeProduction,
+) -> None:
+    Jobs(prod)
+    assert prod.refuses("database restore latest copy --force", ["n"])
+    assert prod.refuses("database restore t copy --yes")
+
+
+@pytest.mark.parametrize("action", ["backup", "verify", "restore latest copy --yes"])
+def test_a_failed_job_fails_the_command(prod: FakeProduction, action: str) -> None:
+    jobs = Jobs(prod)
+    jobs.condition = "Failed"
+
+    assert prod.ops(f"database {action}") == 1
+
+    assert f"jobs/database-{action.split(maxsplit=1)[0]}-now" in prod.cluster.others

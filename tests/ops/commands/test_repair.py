@@ -16,6 +16,7 @@ from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
 from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
+from tests.support.fake_production import NODES, FakeProduction
 from tests.support.minimal_stack import Production, hold_lock, skip_preflight
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
@@ -56,3 +57,22 @@ def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
     state = Exported('{"deployment": {}}')
     put(state, {"urn": f"{store.ARCHIVE}::history", "type": store.ARCHIVE, "inputs": {}})
     assert store.read_history(state["resources"]).revisions == []
+
+
+def test_a_declined_repair_runs_no_update(prod: FakeProduction) -> None:
+    assert prod.ops("repair", typed=["n"]) == 1
+    assert not prod.pulumi.updates
+
+
+def test_a_repair_replaces_a_server_only_with_its_own_consent(prod: FakeProduction) -> None:
+    prod.pulumi.steps = [("replace", "hcloud:index/server:Server", "honeydue-1")]
+    assert prod.ops("repair --yes") == 1
+    assert not prod.pulumi.updates
+
+    assert prod.ops("repair --yes --allow-danger") == 0
+    assert [update.operation.action for update in prod.pulumi.updates] == ["repair"]
+
+
+def test_a_repair_leaves_a_lost_cluster_to_the_rebuild(prod: FakeProduction) -> None:
+    prod.lose(*NODES)
+    assert prod.refuses("repair --yes")

@@ -1,0 +1,33 @@
+"""Test which of Pulumi's steps need --allow-danger."""
+
+from __future__ import annotations
+
+import pytest
+
+from ops.release.preview import losses, show_preview
+from tests.support.fake_production import PRIMARY_IP, RECORD, SERVER, FakeProduction
+
+
+@pytest.mark.parametrize(
+    ("op", "type_", "is_a_loss"),
+    [
+        ("delete", SERVER, True),
+        ("replace", PRIMARY_IP, True),
+        ("replace", RECORD, True),
+        ("replace", "tls:index/privateKey:PrivateKey", True),
+        ("replace", "random:index/randomPassword:RandomPassword", True),
+        ("update", SERVER, False),
+        ("delete", RECORD, False),
+        ("delete", "kubernetes:core/v1:Secret", False),
+    ],
+)
+def test_losing_a_cloud_resource_or_a_key_is_dangerous(
+    prod: FakeProduction, op: str, type_: str, is_a_loss: bool
+) -> None:
+    prod.pulumi.steps = [(op, type_, "name")]
+    assert bool(losses(show_preview(prod.stack))) == is_a_loss
+
+
+def test_yes_alone_deploys_no_plan_that_deletes_a_server(prod: FakeProduction) -> None:
+    prod.pulumi.steps = [("delete", SERVER, "honeydue-3")]
+    assert prod.refuses("deploy --settings-only --yes")
