@@ -27,6 +27,7 @@ from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY, Home
+from tests.support.fake_production import FakeProduction
 from tests.support.minimal_stack import environment
 from tests.support.vendor_faults import Fault, inject
 
@@ -215,3 +216,30 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     values = settings.values_of(settings.services["api"])
     assert values == {"DB_NAME": "trial", "S3_BUCKET": "trial-media", "LANGUAGE": "de"}
     assert settings.cluster.name == "notes-staging"
+
+
+def test_init_overwrites_neither_a_trials_settings_nor_the_means_to_decrypt_them(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A generated passphrase would hide that the operator has yet to provide the real one."""
+    shutil.copytree(REPOSITORY / "examples", prod.folder / "examples")
+    trial, text = prod.folder / "Pulumi.trial.yaml", "encryptionsalt: v1:salt\nconfig: {}\n"
+    trial.write_text(text)
+    monkeypatch.delenv(passphrase.VALUE)
+    monkeypatch.setenv(passphrase.FILE, str(prod.folder / "passphrase"))
+
+    prod.ops("init --stack trial")
+
+    assert trial.read_text() == text
+    assert not (prod.folder / "passphrase").exists()
+
+
+def test_the_ssl_mode_of_a_zone_that_proxies_other_servers_is_kept(prod: FakeProduction) -> None:
+    with prod.clouds.cloudflare.store.transaction() as state:
+        for record in state["records"].values():
+            record["proxied"] = True
+    settings = prod.stack.settings
+
+    answers.keep_encryption(prod.stack, settings.zone_id)
+
+    assert prod.setting("honeydue:dns.ssl") == settings.cloudflare().setting("ssl")

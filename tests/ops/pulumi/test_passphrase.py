@@ -1,0 +1,44 @@
+"""Without its passphrase, every secret of a stack is lost."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from ops.pulumi import passphrase
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Iterator[Path]:
+    """Provide the path of the default passphrase file, on a machine that has none."""
+    with mock.patch.dict(os.environ, HOME=str(tmp_path)):
+        os.environ.pop(passphrase.VALUE, None)
+        os.environ.pop(passphrase.FILE, None)
+        yield tmp_path / ".config/honeydue/passphrase"
+
+
+def test_a_generated_passphrase_is_strong_private_and_never_overwritten(
+    file: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    passphrase.for_a_new_stack()
+    generated = file.read_text().strip()
+
+    assert passphrase.given() == generated
+    assert len(generated.replace("-", "")) >= 28
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert generated not in capsys.readouterr().out
+
+    del os.environ[passphrase.FILE]  # A second stack is created in a new shell.
+    passphrase.find()
+    passphrase.for_a_new_stack()
+    assert file.read_text().strip() == generated
+
+
+def test_the_operators_own_passphrase_is_not_stored(file: Path) -> None:
+    os.environ[passphrase.VALUE] = "a passphrase that is long enough"
+    passphrase.for_a_new_stack()
+    assert not file.exists()

@@ -1,0 +1,69 @@
+"""Test that a staging stack gets no access to production's servers, hosts or data."""
+
+from __future__ import annotations
+
+import io
+import json
+
+import pytest
+
+from honeydue.config.changes import value
+from ops.pulumi.stack import Stack
+from ops.setup import staging
+from tests.support import sample
+from tests.support.fake_production import HOST, SECRETS, FakeProduction
+from tests.support.fake_pulumi import read_config, secure
+
+
+def test_staging_gets_none_of_the_credentials_for_productions_data(prod: FakeProduction) -> None:
+    secrets = sample.CONFIG["secrets"] | {"DATABASE_URL": "postgres://production"}
+    prod.edit(
+        {
+            "honeydue:preset": "honeydue",
+            "honeydue:services": sample.CONFIG["services"],
+            "honeydue:environment": sample.CONFIG["environment"] | {"POSTGRES_DB": "production"},
+            "honeydue:secrets": {name: secure(text) for name, text in secrets.items()},
+        }
+    )
+    stack = Stack("staging", prod.folder)
+
+    shared = staging.copy_settings(stack)
+
+    assert "honeydue:secrets.EMAIL_HOST_PASSWORD" in shared
+    names = ("POSTGRES_PASSWORD", "SECRET_KEY", "B2_KEY_ID", "B2_APP_KEY", "DATABASE_URL")
+    assert not {secrets[name] for name in names} & set(shared.values())
+    assert "honeydue:hcloudToken" not in shared
+    config = stack.settings.written()
+    assert not config["honeydue:environment"].keys() & {"POSTGRES_DB", "B2_BUCKET_NAME"}
+    assert "secure" not in json.dumps(config)
+
+
+def test_staging_has_its_own_servers_hosts_and_buckets(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    variables = {"BUCKET": "uploads", "URL": f"https://{HOST}/v1"}
+    prod.edit({"honeydue:environment": variables, "honeydue:services.api.hosts": [HOST]})
+    monkeypatch.setattr("sys.stdin", io.StringIO("1\nstaging-uploads\n"))
+    stack, production = Stack("staging", prod.folder), prod.file.read_text()
+
+    staging.copy_settings(stack)
+
+    config = stack.settings.written()
+    assert HOST not in json.dumps(config)
+    assert value(config, "honeydue:environment.BUCKET") == "staging-uploads"
+    assert value(config, "honeydue:cluster.nodes") == [{"name": "honeydue-staging-1"}]
+    assert prod.file.read_text() == production
+
+
+def test_init_keeps_an_existing_staging_file_and_encrypts_the_shared_tokens(
+    prod: FakeProduction,
+) -> None:
+    file = prod.folder / "Pulumi.staging.yaml"
+    own = {"honeydue:release": "bbbbbbb", "docker:registryAuth": [{"address": "registry.test"}]}
+    file.write_text(json.dumps({"config": own}))
+
+    assert prod.ops("init --stack staging") == 1, "the first prompt has no answer"
+
+    config = read_config(file)
+    assert config["honeydue:release"] == "bbbbbbb"
+    assert config["honeydue:cloudflareToken"] == SECRETS["honeydue:cloudflareToken"]
