@@ -269,3 +269,15 @@ def test_move_renames_records_of_any_type_in_both_directions(
 def test_the_port_of_an_address_in_a_variable_is_proposed(value: str, ports: set[int]) -> None:
     environment = {"HOST": "db.vendor.net", "ADDRESS": value}
     assert named_ports(environment) == ports
+
+
+def test_tasks_stay_in_the_old_redis_if_the_new_one_rejects_them(pair: Pair) -> None:
+    old, new = pair
+    old.execute("LPUSH", "asynq:{default}:pending", "1")
+    copy = RedisCopy(server(old), server(new))
+    new.execute("ACL", "SETUSER", "default", "-eval")
+
+    with pytest.raises(OpsError):
+        copy.move_tasks()
+
+    assert old.execute("LLEN", "asynq:{default}:pending") == "1"
