@@ -1,4 +1,4 @@
-"""The parts of `ops move`. tests/e2e/test_moving_in.py moves a whole production."""
+"""The parts of `ops move`. test_command.py tests the whole command."""
 
 from __future__ import annotations
 
