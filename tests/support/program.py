@@ -95,11 +95,12 @@ def rerun(
     outputs: Outputs = vendor,
     state: Iterable[Recorded] = (),
     steps: Steps | None = None,
+    stack: str = "prod",
 ) -> Recording:
     """Record a run that starts from `state`. The test must use the fixture `vendors`."""
     assert "HCLOUD_ENDPOINT" in os.environ, "this would query the real vendors"
     (steps or Steps()).install(monkeypatch)
-    settings = sample.settings(*changes)
+    settings = sample.settings(*changes, stack=stack)
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     monkeypatch.setattr(
         "honeydue.clients.pulumi.state.resources_now", lambda *_: [*map(vars, state)]
@@ -108,7 +109,7 @@ def rerun(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
         preview=preview,
-        stack="prod",
+        stack=stack,
     )
 
 

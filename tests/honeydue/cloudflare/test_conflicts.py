@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
+import pulumi
 import pytest
 from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import Cloudflare, Record
+from honeydue.clients.pulumi import state
 from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.check_conflicts import HostClaim
+from honeydue.cloudflare.zone import Zone, ZoneArgs
 from honeydue.errors import OpsError, RefusedError
-from tests.support import sample
+from tests.support import recording, sample
 
 DNS, HOSTS = sample.settings().dns, sample.settings().hosts
 PANEL = "admin.myhoneydue.com"
@@ -46,7 +50,37 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
         HostClaim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
 
 
+def test_a_stack_that_does_not_manage_the_zone_never_shares_a_host() -> None:
+    trial = HostClaim(DNS.model_copy(update={"manage_zone": False}), HOSTS, "trial", "trial")
+    with pytest.raises(OpsError, match=PANEL):
+        trial.warnings([record(PANEL, "192.0.2.9")])
+
+
 # --- zone-wide settings ---
+
+
+@pytest.mark.parametrize(("current", "warns"), [("flexible", True), ("strict", False)])
+def test_the_preview_of_a_new_ssl_mode_lists_the_other_hosts_that_it_affects(
+    monkeypatch: pytest.MonkeyPatch, current: str, warns: bool
+) -> None:
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", logged.append)
+    monkeypatch.setattr(state, "resources", list)
+    records = [record(name, "192.0.2.9") for name in (PANEL, "blog.myhoneydue.com")]
+    monkeypatch.setattr(Cloudflare, "records", lambda _: records)
+    zone_settings = {"ssl": current, "tls_client_auth": "on"}
+    monkeypatch.setattr(Cloudflare, "setting", lambda _, name: zone_settings[name])
+
+    def program() -> None:
+        dns = DNS.model_copy(update={"ssl": "strict"})
+        zone = Zone("edge", ZoneArgs(dns=dns, hosts=HOSTS, token="token", shared=True))
+        zone.set_ssl(after=pulumi.ComponentResource("test:index:Nodes", "nodes"))
+
+    recording.record(program, preview=True)
+    assert len(logged) == warns
+    for warning in logged:
+        assert re.findall(r"\w+\.myhoneydue\.com", warning) == ["blog.myhoneydue.com"]
+        assert warning.endswith("honeydue:dns.ssl flexible")
 
 
 def zone_has(monkeypatch: pytest.MonkeyPatch, response: Any) -> None:
