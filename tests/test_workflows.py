@@ -1,8 +1,4 @@
-"""Test the Gitea Actions workflows.
-
-tests/e2e/test_workflows.py runs those that need a rehearsal, and tests/test_docs.py
-validates their `ops` commands.
-"""
+"""Test the Gitea Actions workflows. tests/test_docs.py validates their `ops` commands."""
 
 from __future__ import annotations
 
@@ -10,6 +6,9 @@ import json
 import os
 import re
 import subprocess
+import sys
+import tarfile
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ import yaml
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import WORKFLOWS
+from tests.support.scripts import fake_tools
 from tests.support.workflow_runner import Runner
 
 
@@ -87,3 +87,60 @@ def test_a_second_deploy_waits_and_takes_only_the_first_ones_commit(
     machine = {"PATH": os.environ["PATH"]}
     output = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, env=machine, text=True)
     assert output.strip() == deployed
+
+
+def run_step(script: str, folder: Path, variables: dict[str, str]) -> int:
+    """Run a step with the shell options that the runner uses, and return its exit code."""
+    command = ["bash", "-e", "-o", "pipefail", "-c", script]
+    return subprocess.run(command, cwd=folder, env=variables, check=False).returncode
+
+
+@pytest.mark.parametrize("is_tampered", [False, True])
+def test_pulumi_is_installed_only_if_its_download_has_the_pinned_checksum(
+    tmp_path: Path, is_tampered: bool
+) -> None:
+    """A tampered Pulumi would receive the passphrase and the state bucket's credentials."""
+    download = tmp_path / "download"
+    with tarfile.open(download, "w") as archive:
+        archive.addfile(tarfile.TarInfo("pulumi/pulumi"))
+    setup = Path(".gitea/actions/setup")
+    pins = (REPOSITORY / setup / "pulumi.sha256").read_text()
+    if not is_tampered:
+        pins = re.sub(r"(?m)^\w+", sha256(download.read_bytes()).hexdigest(), pins)
+    (tmp_path / setup).mkdir(parents=True)
+    (tmp_path / setup / "pulumi.sha256").write_text(pins)
+    (tmp_path / "ops").symlink_to(REPOSITORY / "ops")
+    path = fake_tools(
+        tmp_path,
+        curl=f'cp {download} "$(basename "$2")"',
+        python3='mkdir -p "$3/bin" && ln -s /bin/true "$3/bin/pip"',
+    )
+    runner = {"PATH": path, "RUNNER_TOOL_CACHE": str(tmp_path / "cache")}
+    runner |= dict.fromkeys(("GITHUB_PATH", "GITHUB_ENV"), os.devnull)
+    (step,) = yaml.safe_load((REPOSITORY / setup / "action.yaml").read_text())["runs"]["steps"]
+    for _ in range(2):  # The next job must not find a rejected download in the cache.
+        assert bool(run_step(step["run"], tmp_path, runner)) == is_tampered
+        assert any(tmp_path.glob("cache/*/*/bin/pulumi")) != is_tampered
+
+
+@pytest.mark.parametrize(("event", "flag"), [("push", "--dry-run"), ("workflow_dispatch", "--yes")])
+def test_a_push_only_previews_and_the_button_deploys(tmp_path: Path, event: str, flag: str) -> None:
+    workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
+    (script,) = (
+        step["run"]
+        for step in workflow["jobs"]["deploy"]["steps"]
+        if "run" in step and "github.event_name == 'workflow_dispatch'" not in step.get("if", "")
+    )
+    path = fake_tools(
+        tmp_path,
+        pulumi="""case "$*" in
+            "config get honeydue:services") echo '{"api": {}}' ;;
+            "config get --path honeydue:release") echo 237c6b8 ;;
+            *) exit 1 ;;
+        esac""",
+        python=f'if [ "$1" = -m ]; then echo "$@" >> ran; else exec {sys.executable} -S "$@"; fi',
+    )
+    assert run_step(script, tmp_path, {"PATH": path, "GITHUB_EVENT_NAME": event}) == 0
+    (command,) = (tmp_path / "ran").read_text().splitlines()
+    assert command.startswith("-m ops deploy 237c6b8 ")
+    assert set(command.split()) & {"--dry-run", "--yes"} == {flag}
