@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -10,12 +11,19 @@ from unittest import mock
 import pytest
 
 from honeydue.clients.pulumi.state import PASSPHRASE_FILE
+from honeydue.cloudflare.credentials import OTHER_CREDENTIALS, refuse_other_credentials
 from ops import cli
+from ops.cluster.losses import Losses
 from ops.pulumi import passphrase
-from rehearsal.home import REPOSITORY
+from ops.runner import prepare_this_process
+from rehearsal import images
+from rehearsal.home import EXAMPLE, REPOSITORY
+from tests.support import sample
+from tests.support.hetzner_cloud import BASE, Running
 from tests.support.minimal_stack import Production
 
 Output = pytest.CaptureFixture[str]
+QUERY_HETZNER = Losses.of
 
 
 def error_of(command: str, production: Production, capsys: Output) -> str:
@@ -60,6 +68,37 @@ def test_a_wrong_or_missing_passphrase_is_reported_until_it_is_in_the_default_fi
         file.write_text(f"{value}\n")
         assert cli.main(["releases"]) == 0
         assert production.stack.settings.decrypted()["honeydue:secrets"] == {"KEY": "value"}
+
+
+@pytest.mark.gate
+def test_a_backend_with_an_empty_stack_of_the_same_name_changes_nothing(
+    production: Production, hetzner: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Losses, "of", QUERY_HETZNER)
+    state = json.loads(production.state.read_text())
+    state["checkpoint"]["latest"]["resources"] = []
+    production.state.write_text(json.dumps(state))
+    with production.stack.settings.file.open("a") as settings:
+        settings.write(f"  honeydue:hcloudToken: {sample.CONFIG['hcloudToken']}\n")
+        settings.write("  honeydue:app: {path: app}\n")
+    images.make_checkout(EXAMPLE, production.folder / "app")
+    ours = {"cluster": "honeydue-test", "stack": "test"}
+    hetzner.request("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})
+
+    assert "ops status" in error_of("deploy --yes", production, capsys)
+    assert "pulumi login" in error_of("repair --yes", production, capsys)
+    assert cli.main(["status"]) == 1
+    assert "pulumi login" in capsys.readouterr().out
+
+
+def test_other_cloudflare_credentials_in_the_shell_do_not_block_a_command(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Under plain `pulumi up`, they block every change at Cloudflare."""
+    monkeypatch.setattr("signal.signal", mock.Mock())
+    with mock.patch.dict(os.environ, dict.fromkeys(OTHER_CREDENTIALS, "of-the-shell")):
+        prepare_this_process()
+        assert refuse_other_credentials().transforms is None
 
 
 def test_a_merge_conflict_in_the_stack_file_is_reported(

@@ -14,6 +14,7 @@ from unittest import mock
 
 import pytest
 import typer
+from pulumi.automation import OpType
 
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
@@ -22,6 +23,7 @@ from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
 from tests.support.fake_stack import FakeStack, fake_stack
+from tests.support.program import Vendors
 from tests.support.releases import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 Output = pytest.CaptureFixture[str]
@@ -146,6 +148,21 @@ def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
     )
     assert "--code-only" in refusal(stack, rollback)
     assert rollback(stack, yes=True, code_only=True) == 0
+
+
+def test_a_vendors_outage_blocks_only_a_deploy_that_changes_its_resources(
+    stack: FakeStack, vendors: Vendors, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for app in (vendors.hetzner.cloud.app, vendors.cloudflare.app):
+        app.refuse("unavailable", times=5000)
+    step = mock.Mock(op=OpType.UPDATE)
+    monkeypatch.setattr(stack.engine, "preview", lambda **_: [step])
+    step.type = "hcloud:index/firewall:Firewall"
+    assert "Hetzner" in refusal(stack, deploy, "bbbbbbb")
+    step.type = "cloudflare:index/dnsRecord:DnsRecord"
+    assert "Cloudflare" in refusal(stack, deploy, "bbbbbbb")
+    step.op = OpType.SAME
+    assert deploy(stack, "bbbbbbb", yes=True) == 0
 
 
 def test_a_failed_deploy_rolls_back_and_leaves_the_file_unchanged(stack: FakeStack) -> None:

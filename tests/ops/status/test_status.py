@@ -15,7 +15,7 @@ from honeydue.release.drift import detection
 from ops.cluster.losses import Losses
 from ops.status import checks, health
 from tests.support.fake_cluster import NO_RESPONSE, typed
-from tests.support.hetzner_cloud import BASE, TOKEN, running
+from tests.support.hetzner_cloud import BASE, TOKEN, Running, running
 from tests.support.minimal_stack import Production, hold_lock
 from tests.support.pod_statuses import crash
 
@@ -178,6 +178,20 @@ def test_a_check_without_a_response_is_reported_with_the_other_findings(
     assert "the backups: could not be checked" in screen
     assert "look at its vendor's page" in screen
     assert re.search("honeydue-1 +Ready", screen)
+
+
+def test_neither_hetzners_outage_nor_a_plaintext_secret_makes_production_unhealthy(
+    production: Production, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Losses, "of", QUERY_HETZNER)
+    hetzner.cloud.app.refuse("unavailable", times=5000)
+    with production.stack.settings.file.open("a") as settings:
+        settings.write(f"  honeydue:hcloudToken: {TOKEN}\n")
+    production.objects(node("honeydue-1"), api(3))
+    status = health.read(production.stack)
+    assert status.verdict == "healthy"
+    assert {"Hetzner", "honeydue:hcloudToken"} <= {finding.about for finding in status.findings}
+    assert TOKEN not in health.screen(status)
 
 
 def test_without_a_cluster_status_shows_urls_and_lost_versus_unreachable_servers(
