@@ -1,11 +1,26 @@
-"""Test copying the shipped settings before `ops init`. tests/e2e rehearses such a copy."""
+"""Test that the rehearsal of a real stack gets none of its credentials, and does not edit it."""
 
 from __future__ import annotations
 
+import os
+import re
+import shutil
 from pathlib import Path
+from typing import Final
+from unittest import mock
 
-from rehearsal.home import Home
+import pytest
+
+from rehearsal import cli, own_stack, tour
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.own_stack import PLACEHOLDER, Copy
+from tests.support.scripts import fake_tools
+
+REAL: Final = "a-real-credential"
+SHELL: Final = (
+    *("HCLOUD_TOKEN", "CLOUDFLARE_API_TOKEN", "AWS_SECRET_ACCESS_KEY", "PGPASSWORD", "KUBECONFIG"),
+    *("PULUMI_ACCESS_TOKEN", "PULUMI_CONFIG_PASSPHRASE", "PULUMI_BACKEND_URL", "BUILDX_BUILDER"),
+)
 
 
 def test_the_copy_has_no_placeholder_and_not_the_real_registry(tmp_path: Path) -> None:
@@ -13,3 +28,37 @@ def test_the_copy_has_no_placeholder_and_not_the_real_registry(tmp_path: Path) -
     for word in (PLACEHOLDER, "treytartt", "DB_SSLMODE"):
         assert word not in str(copy._config)
     assert "APNS_TOPIC" in copy.replaced["Missing variables"]
+
+
+def test_a_rehearsal_neither_edits_the_stack_file_nor_inherits_credentials(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    page = (REPOSITORY / "docs/your-application.md").read_text()
+    (settings,) = re.findall(r"(?s)```yaml\n(.*?)```", page)
+    settings += f"""\
+  honeydue:hcloudToken: {{ secure: {REAL} }}
+  honeydue:secrets: {{ SESSION_KEY: {REAL} }}
+  honeydue:environment: {{ LICENCE: {{ secure: {REAL} }} }}
+encryptionsalt: {REAL}
+"""
+    (tmp_path / "Pulumi.prod.yaml").write_text(settings)
+    shutil.copy(REPOSITORY / "Pulumi.rehearsal.yaml", tmp_path)
+    monkeypatch.setattr(own_stack, "REPOSITORY", tmp_path)
+    shell = dict.fromkeys(SHELL, REAL)
+    shell["HONEYDUE_REHEARSAL_HOME"] = str(tmp_path / "home")
+    shell["PATH"] = fake_tools(tmp_path, pulumi='echo "$@" > arguments')
+    inherited: dict[str, str] = {}
+
+    def start_the_daemon(_: Home) -> dict[str, str]:
+        inherited.update(os.environ)
+        return {}
+
+    monkeypatch.setattr(cli, "environment", start_the_daemon)
+    monkeypatch.setattr(tour, "rehearse", mock.Mock(return_value=0))
+    with mock.patch.dict(os.environ, shell):
+        cli.app(["--stack", "prod"], standalone_mode=False)
+    assert inherited["PATH"] == shell["PATH"]
+    assert REAL not in inherited.values()
+    assert (tmp_path / "Pulumi.prod.yaml").read_text() == settings
+    for written in ("Pulumi.rehearsal-prod.yaml", "arguments"):
+        assert REAL not in (tmp_path / written).read_text()
