@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import io
 import os
+import re
+import threading
+import time
 from collections.abc import Iterator
 from contextlib import nullcontext, redirect_stdout, suppress
 from datetime import UTC, datetime, timedelta
@@ -14,19 +17,21 @@ from unittest import mock
 import pytest
 from lightkube.resources.core_v1 import Pod
 
+from honeydue.clients.kubernetes.client import NAME
 from honeydue.errors import OpsError, UnreachableError
 from ops import cli
 from ops.cluster.container_log import ContainerLog, LogLine
-from ops.cluster.one_off import OneOff
+from ops.cluster.one_off import OneOff, run_once
+from ops.commands.logs import logs
 from ops.commands.run import pod_for
-from tests.support.declared import pod, workloads
+from tests.support.declared import declared, pod, selects, workloads
+from tests.support.fake_cluster import FakeCluster, typed
 from tests.support.fake_cluster import pod as running_pod
-from tests.support.fake_cluster import typed
 from tests.support.minimal_stack import Production
 
 
-def line(time: str, text: str) -> bytes:
-    return f"2026-12-26T03:00:{time}Z {text}\n".encode()
+def line(seconds: str, text: str) -> bytes:
+    return f"2026-12-26T03:00:{seconds}Z {text}\n".encode()
 
 
 def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
@@ -53,25 +58,75 @@ def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
 def test_logs_are_sorted_and_masked_and_a_missing_one_is_reported(
     production: Production, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    logs = {
+    texts = {
         "api-1": [line("01.0", "first hunter2hunter2"), line("03.0", "third \x1b[2J")],
         "api-pre-deploy-1": [line("02.0", "second")],
         "worker-1": [line("02.5", "another service")],
         "api-2": [b"failed to create fsnotify watcher\n"],
     }
-    for name in logs:
+    for name in texts:
         pod = running_pod(name, "honeydue-1", **{"app.kubernetes.io/name": name[:-2]})
         pod["status"]["containerStatuses"] = [{"name": "own", "state": {"running": {}}}]
         production.cluster.pods.append(pod)
     data = {"TOKEN": "aHVudGVyMmh1bnRlcjI="}
     production.objects({"kind": "Secret", "metadata": {"name": "x"}, "data": data})
-    with mock.patch.object(production.cluster, "lines", lambda url, **_: logs[url.split("/")[6]]):
+    with mock.patch.object(production.cluster, "lines", lambda url, **_: texts[url.split("/")[6]]):
         assert cli.main(["logs", "api"]) == 1
     out, err = capsys.readouterr()
     assert [text.split(maxsplit=4)[4] for text in out.splitlines()] == [
         *("first [secret]", "second", "third  [2J")
     ]
     assert "Could not read the log of api-2: failed to create" in err
+
+
+def test_followed_logs_include_the_pods_of_a_rollout_and_repeat_no_line(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster, threads = FakeCluster(), set(threading.enumerate())
+    deadline = time.monotonic() + 120
+
+    def replace_the_pod(name: str) -> None:
+        new = running_pod(name, "honeydue-1", **{NAME: "api"})
+        new["status"]["containerStatuses"] = [{"name": "api", "state": {"running": {}}}]
+        cluster.others[f"{name}/log"] = line("01.0", f"{name} has started").decode()
+        cluster.pods = [new]
+
+    class Terminal(io.StringIO):
+        """Replaces each pod once its log is shown, and presses Ctrl-C when none is followed."""
+
+        def flush(self) -> None:
+            assert time.monotonic() < deadline
+            if "api-new" not in self.getvalue():
+                replace_the_pod("api-new")
+            elif set(threading.enumerate()) - threads:
+                cluster.pods = []
+            else:
+                raise KeyboardInterrupt
+
+    monkeypatch.setattr("ops.cluster.log_reader._BUFFER_SECONDS", 0.005)
+    replace_the_pod("api-old")
+    with redirect_stdout(Terminal()) as terminal, pytest.raises(KeyboardInterrupt):
+        logs(mock.Mock(connect=lambda: cluster), "api", follow=True)
+    assert re.findall(r"(\S+) has started", terminal.getvalue()) == ["api-old", "api-new"]
+
+
+def test_only_ctrl_c_and_no_deploy_or_drain_removes_a_one_off_pod() -> None:
+    cluster = FakeCluster()
+    with (
+        mock.patch.object(cluster, "find", side_effect=KeyboardInterrupt),
+        pytest.raises(KeyboardInterrupt),
+    ):
+        run_once(cluster, "api", pod_for(pod(workloads()["api"]), ["fix"]))
+    (created,) = (body for method, _, body in cluster.requests if method == "POST")
+    deleted = [where for method, where, _ in cluster.requests if method == "DELETE"]
+    assert f"/api/v1/namespaces/honeydue/pods/{created['metadata']['name']}" in deleted
+
+    label = created["metadata"]["labels"][NAME]
+    for deployment in declared().all("Deployment"):
+        assert not selects(deployment.inputs["spec"]["selector"], label)
+    budgets = [budget.inputs["spec"] for budget in declared().all("PodDisruptionBudget")]
+    (budget,) = (budget for budget in budgets if selects(budget["selector"], label))
+    assert budget["minAvailable"] > 100, "however many commands run, none may be evicted"
 
 
 @pytest.mark.parametrize("listed", [None, typed(Pod, {"status": {"phase": "Failed"}})])
@@ -148,12 +203,12 @@ def test_a_terminal_gets_the_lines_from_before_kubectl_had_connected(
 
 
 def test_run_pod_is_the_services_pod_without_ports_probes_and_sidecars() -> None:
-    declared = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
-    spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"]).to_dict()
-    (container,), (own,) = spec["containers"], declared["containers"]
+    template = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
+    spec = pod_for(template, ["sh", "-c", "echo $(date) $$"]).to_dict()
+    (container,), (own,) = spec["containers"], template["containers"]
     assert container.pop("args") == ["sh", "-c", "echo $$(date) $$$$"]
     assert container.items() <= own.items()
     assert own.keys() - container.keys() == {
         *("ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe")
     }
-    assert spec["volumes"] == declared["volumes"]
+    assert spec["volumes"] == template["volumes"]
