@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 import shlex
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, get_args, get_origin
 
 import pytest
 import typer
+import yaml
 
 from honeydue.config.messages import fields, is_secret
 from honeydue.config.settings import Settings
@@ -17,6 +19,8 @@ from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app
 from rehearsal.home import REPOSITORY
+from tests.support import sample
+from tests.support.releases import USERS
 from tests.support.texts import PAGES, messages
 
 EVERY: Final = pytest.mark.parametrize(
@@ -38,7 +42,7 @@ def code(page: Path) -> Iterator[str]:
 
 def arguments(page: Path, program: str) -> Iterator[list[str]]:
     for line in code(page):
-        for match in re.findall(rf"{program}(?: |$)((?:'[^']*'|[^)|;&…<])*)", line):
+        for match in re.findall(rf"{program}(?: |$)((?:'[^']*'|\"[^\"]*\"|[^)|;&…<])*)", line):
             yield shlex.split(match)
 
 
@@ -76,6 +80,24 @@ def test_the_rehearsal_accepts_every_documented_command(page: Path) -> None:
         if "--help" not in words:
             command = top if words[0].startswith("-") else top.commands[words.pop(0)]
             command.make_context("rehearsal", words)  # raises on unknown arguments
+
+
+@pytest.mark.gate
+def test_pulumi_accepts_every_command_of_the_runbooks(programs: Path, tmp_path: Path) -> None:
+    """With --help, Pulumi rejects an unknown flag, and lists the commands for an unknown one."""
+    commands = {
+        tuple(words)
+        for name in ("trial", "stolen-laptop", "your-application", "book/11-everyday-tasks")
+        for words in arguments(REPOSITORY / f"docs/{name}.md", r"(?:^| )pulumi")
+        if words
+    }
+    assert len(commands) > 10
+    machine = {"PULUMI_SKIP_UPDATE_CHECK": "true", "HOME": str(tmp_path)}  # without a backend
+    for verb, *words in sorted(commands):
+        command = [str(programs / "pulumi"), verb, "--help=true", *words]
+        usage = subprocess.check_output(command, cwd=tmp_path, env=machine, text=True)
+        assert "Available Commands" not in usage, command
+        assert re.search(rf"Usage:\s+pulumi {verb}", usage), command
 
 
 @EVERY
@@ -130,3 +152,29 @@ def test_the_stolen_laptop_runbook_lists_every_secret_setting() -> None:
     }
     page = (REPOSITORY / "docs/stolen-laptop.md").read_text()
     assert {*re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)} == secrets
+
+
+def merged(old: Any, new: Any) -> Any:
+    """Merge a snippet into the services config. Middlewares are appended."""
+    if not isinstance(old, dict):
+        return new
+    both = {key: merged(old.get(key), new[key]) for key in new}
+    if "middlewares" in new:
+        both["middlewares"] = old.get("middlewares", []) + new["middlewares"]
+    return old | both
+
+
+def test_the_snippets_of_everyday_tasks_are_valid_together() -> None:
+    page = REPOSITORY / "docs/book/11-everyday-tasks.md"
+    snippets = [line for line in code(page) if re.match(r"\w+: \{", line)]
+    assert len(snippets) > 10
+    services = sample.CONFIG["services"]
+    for snippet in snippets:
+        services = merged(services, yaml.safe_load(snippet.replace("sha256:…", sample.DIGEST)))
+    secrets = {"SMS_KEY": "a-key", "NPM_TOKEN": "a-token", "ADMIN_USERS": USERS}
+    problems = sample.problems(
+        sample.config("services", services),
+        sample.config("services.web.build.commit", "9f3c2ab"),  # `ops deploy` writes it.
+        sample.config("secrets", sample.CONFIG["secrets"] | secrets),
+    )
+    assert problems == []

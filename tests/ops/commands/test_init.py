@@ -1,24 +1,23 @@
-"""Test `ops init` against fake vendors, with prompt answers read from a file.
-
-tests/e2e covers adding a second stack (test_stacks.py) and importing an old cluster
-(test_moving_in.py).
-"""
+"""Test `ops init` against fake vendors, with prompt answers read from a file."""
 
 from __future__ import annotations
 
 import io
 import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
 import pytest
+from werkzeug.test import Client
 
 from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
 from ops.commands import init
 from ops.pulumi import passphrase
+from ops.pulumi.cli import Cli
 from ops.pulumi.stack import Stack
 from ops.setup import answers, questions
 from rehearsal import images
@@ -26,8 +25,9 @@ from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
-from rehearsal.home import REPOSITORY, Home
+from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from tests.support.fake_production import FakeProduction
+from tests.support.fake_stack import PlainSettings
 from tests.support.minimal_stack import environment
 from tests.support.vendor_faults import Fault, inject
 
@@ -243,3 +243,64 @@ def test_the_ssl_mode_of_a_zone_that_proxies_other_servers_is_kept(prod: FakePro
     answers.keep_encryption(prod.stack, settings.zone_id)
 
     assert prod.setting("honeydue:dns.ssl") == settings.cloudflare().setting("ssl")
+
+
+@pytest.fixture
+def without_pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Stack]:
+    """Provide new stacks with a fake Pulumi, which needs no second to encrypt each answer."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("HONEYDUE_K3S", "http://127.0.0.1:1")  # unreachable
+    monkeypatch.setenv(passphrase.VALUE, "Kq7vT2mZx9Lw4Rb8Nc3Hd6Jf1Gs5Pw0Y")
+    (tmp_path / ".ssh").mkdir()
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(f"{SSH_KEY}\n")
+    shutil.copytree(REPOSITORY / "examples", tmp_path / "infra/examples")
+
+    def create(name: str) -> Stack:
+        stack = Stack(name, tmp_path / "infra")
+        stack.settings = PlainSettings(Cli(name, stack.folder))
+        stack.backend = mock.Mock(state=lambda: {"resources": []})
+        stack.engine = mock.Mock()
+        return stack
+
+    return create
+
+
+@pytest.mark.usefixtures("hetzner", "cloudflare")
+@pytest.mark.gate
+def test_one_run_completes_the_documented_settings_of_another_application(
+    without_pulumi: Callable[[str], Stack],
+    tmp_path: Path,
+    answer: Answer,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    stack = without_pulumi("prod")
+    page = (REPOSITORY / "docs/your-application.md").read_text()
+    stack.settings.file.write_text(re.findall(r"(?s)```yaml\n(.*?)```", page)[0])
+    images.make_checkout(EXAMPLE, tmp_path / "notes")
+    answer(
+        *("", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "builds-token", "nodes-token"),
+        *("a-session-key", "pg.vendor.net", "", "notes", "notes", "a-password"),
+        *("s3.vendor.net", "nbg1", "notes-backups", "an-access-key", "a-secret-key"),
+        "no",  # alerts
+    )
+    init.init(stack)
+    settings = stack.settings.checked()
+    assert settings.image_prefix == "registry.acme.dev/acme/notes"
+    assert f"config get --stack prod --path {questions.BACKUP_PASSWORD}" in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("cloudflare")
+@pytest.mark.gate
+def test_the_trial_needs_only_two_tokens_and_does_not_reuse_productions_ssh_key(
+    without_pulumi: Callable[[str], Stack], hetzner: FakeHetzner, answer: Answer
+) -> None:
+    """Hetzner rejects a key that the project already has."""
+    key = {"name": "honeydue-operator", "public_key": SSH_KEY}
+    login = {"Authorization": f"Bearer {HCLOUD}"}
+    assert Client(hetzner.wsgi_app).post("/v1/ssh_keys", json=key, headers=login).status_code == 201
+    stack = without_pulumi("trial")
+    answer(HCLOUD, CLOUDFLARE)
+    init.init(stack)
+    settings = stack.settings.checked()
+    assert settings.hosts == ["honeydue-trial.honeydue.test"]
+    assert settings.operator.ssh_public_key.split()[1] not in SSH_KEY

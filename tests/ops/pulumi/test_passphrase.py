@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
@@ -10,6 +12,9 @@ from unittest import mock
 import pytest
 
 from ops.pulumi import passphrase
+from ops.pulumi.failures import PassphraseError
+from rehearsal.home import REPOSITORY
+from tests.support.minimal_stack import Production
 
 
 @pytest.fixture
@@ -42,3 +47,21 @@ def test_the_operators_own_passphrase_is_not_stored(file: Path) -> None:
     os.environ[passphrase.VALUE] = "a passphrase that is long enough"
     passphrase.for_a_new_stack()
     assert not file.exists()
+
+
+@pytest.mark.gate
+def test_after_the_documented_change_only_the_new_passphrase_decrypts_the_secrets(
+    production: Production,
+) -> None:
+    page = (REPOSITORY / "docs/book/07-configuration-and-secrets.md").read_text()
+    (script,) = re.findall(r"(?s)```sh\n([^`]*change-secrets-provider[^`]*)```", page)
+    production.stack.settings.set("honeydue:secrets.KEY", "value", secret=True)
+    with mock.patch.dict(os.environ, HOME=str(production.folder)):
+        subprocess.run(["sh", "-c", script.replace("--stack prod", "--stack test")], check=True)
+        with pytest.raises(PassphraseError):
+            production.stack.settings.decrypted()
+        del os.environ[passphrase.VALUE]
+        os.environ.pop(passphrase.FILE, None)
+        passphrase.find()
+        assert not passphrase.is_weak()
+        assert production.stack.settings.decrypted()["honeydue:secrets"] == {"KEY": "value"}
