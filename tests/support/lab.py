@@ -11,7 +11,7 @@ import re
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -81,7 +81,7 @@ class Lab:
         self._failure: Failure | None = None
         self._injected = False
         self._pulumi: subprocess.Popen[str] | None = None
-        self._only: tuple[str, ...] = ()
+        self._is_selected: Callable[[str], bool] = lambda _: True
         _make_program(self.program)
         clouds, self._at = self.home.clouds, place(self.home)
         store = clouds / "hetzner.json"
@@ -106,7 +106,7 @@ class Lab:
         if (
             (self._injected and self._failure and self._failure.kills)
             or step in self.hit
-            or step not in (self._only or [step])
+            or not self._is_selected(step)
         ):
             return False
         self._injected = True
@@ -184,12 +184,12 @@ class Lab:
         finally:
             self._failure = None
 
-    def up_through(self, failure: Failure, *, only: tuple[str, ...] = ()) -> None:
-        """Repeat `up` and a repair until the failure has been injected at every kind of step.
+    def up_through(self, failure: Failure, *, at: Callable[[str], bool]) -> None:
+        """Repeat `up` and a repair until the failure has been injected at each kind of step.
 
-        `only` restricts the kinds of steps.
+        `at` selects those kinds, by names such as `POST /servers`.
         """
-        self.hit, self._only = [], only
+        self.hit, self._is_selected = [], at
         while True:
             code, output = self.up(failure)
             if not self._injected:

@@ -29,6 +29,11 @@ def cases(population: Sequence[Case], count: int) -> list[Case]:
     return [population[index] for index in sorted(indexes)]
 
 
+def includes(case: str) -> bool:
+    """Select a tenth of the cases that a test finds as it runs, or all of them in a sweep."""
+    return random.Random(f"{SEED} {case}").random() < FACTOR / 10
+
+
 def seeds(count: int) -> range:
     """Return `count` seeds for a simulation, or more in a sweep."""
     size = count * FACTOR

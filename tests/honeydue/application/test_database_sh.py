@@ -269,7 +269,6 @@ def drop_every_packet(connection: socket.socket) -> None:
     connection.setsockopt(socket.SOL_SOCKET, so_attach_filter, program)
 
 
-@pytest.mark.long
 def test_a_dump_fails_soon_after_its_connection_dies_silently(pods: Pods, server: Postgres) -> None:
     server.query("CREATE TABLE notes AS SELECT 1 AS n")
     finished = threading.Event()

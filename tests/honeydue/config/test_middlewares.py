@@ -1,6 +1,6 @@
 """Test which middlewares apply to which requests.
 
-tests/e2e/test_everyday.py uses the real Traefik.
+tests/e2e/test_containers.py uses one with the real Traefik.
 """
 
 from __future__ import annotations

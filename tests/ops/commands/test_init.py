@@ -188,7 +188,7 @@ def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")
-@pytest.mark.long
+@pytest.mark.gate
 def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:

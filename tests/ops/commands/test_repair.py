@@ -1,4 +1,4 @@
-"""Test repair during a resource replacement, which `make faults` cannot reproduce."""
+"""Test repair during a resource replacement, which tests/support/lab.py cannot reproduce."""
 
 from __future__ import annotations
 

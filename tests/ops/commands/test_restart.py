@@ -1,4 +1,4 @@
-"""Test the steps of `ops restart`. tests/e2e/test_everyday.py runs it on a real Kubernetes."""
+"""Test the steps of `ops restart`."""
 
 from __future__ import annotations
 

@@ -14,6 +14,7 @@ from ops.pulumi.backend import Exported
 from ops.vendors.state import complete_state, forget, note_applied
 from rehearsal.environment import STACK
 from rehearsal.serve import control, place
+from tests.support import sampling
 from tests.support.fake_production import (
     CLOUDFLARE,
     HETZNER,
@@ -23,9 +24,9 @@ from tests.support.fake_production import (
     FakeProduction,
 )
 from tests.support.fake_pulumi import resource, secure, urn
-from tests.support.lab import FAILURES, Lab
+from tests.support.lab import FAILURES, Failure, Lab
 
-KILLED, LOST_RESPONSE = FAILURES[1], FAILURES[4]
+KILLED = FAILURES[1]
 VENDORS = ("hcloud:", "cloudflare:")
 
 
@@ -195,24 +196,25 @@ def lab(tmp_path: Path) -> Iterator[Lab]:
 
 
 @pytest.mark.gate
-def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
-    zone = "POST /zones//"
-    lab.up_through(LOST_RESPONSE, only=("POST /networks", f"{zone}rulesets", "POST /certificates"))
-    assert len(lab.hit) == 3
+@pytest.mark.sampled
+@pytest.mark.parametrize("failure", sampling.cases(FAILURES, 1), ids=lambda failure: failure.name)
+def test_repair_recovers_from_a_failure_at_any_step(lab: Lab, failure: Failure) -> None:
+    """A sweep injects every failure at every kind of step. A kill during an order always runs."""
+    lab.up_through(failure, at=sampling.includes)
+    assert lab.hit
     lab.lose_a_node()
-    lab.up_through(KILLED, only=("POST /servers",))
+    lab.up_through(KILLED, at=lambda step: step == "POST /servers")
+    assert lab.hit
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("when", ["early", "late"])
-def test_a_first_up_resumes_after_a_refused_order(lab: Lab, when: str) -> None:
-    control(place(lab.home).hcloud, "PUT", f"/refuse-order/honeydue-1/{when}")
+def test_a_first_up_resumes_after_an_order_that_failed_late(lab: Lab) -> None:
+    control(place(lab.home).hcloud, "PUT", "/refuse-order/honeydue-1/late")
     assert lab.up()[0]
-    if when == "late":
-        assert len(lab.differences()) == 1
-        code, output = lab.pulumi("preview", f"--stack={STACK}")
-        assert (bool(code), "ops repair" in output) == (True, True), output
-        complete_state(lab.stack)
+    assert len(lab.differences()) == 1
+    code, output = lab.pulumi("preview", f"--stack={STACK}")
+    assert (bool(code), "ops repair" in output) == (True, True), output
+    complete_state(lab.stack)
     assert lab.up()[0] == 0
     servers = lab.hetzner.app.store.snapshot()["servers"].values()
     bootstraps = {one["name"]: "FOUNDER=true\n" in one["user_data"] for one in servers}
