@@ -331,6 +331,7 @@ class Mover:
                 and (
                     step.type.endswith("DnsRecord")
                     or step.urn.endswith("Stash::infrastructure")
+                    or step.urn.endswith("Deployment::heartbeat")  # It monitors the moved hosts.
                     or step.urn.removesuffix("-service").endswith(workers)
                 )
                 for step in steps

@@ -46,6 +46,13 @@ def test_tasks_are_copied_only_while_no_worker_runs_and_no_other_change_is_appli
     assert not prod.pulumi.updates
 
 
+@pytest.mark.usefixtures("clusters")
+def test_the_state_is_updated_although_the_heartbeat_gets_other_hosts(prod: FakeProduction) -> None:
+    prod.pulumi.steps = [("update", "kubernetes:apps/v1:Deployment", "heartbeat")]
+    assert prod.ops("move --back --yes") == 0
+    assert prod.pulumi.updates
+
+
 def test_a_repeated_move_does_not_restore_sessions_that_have_ended(
     prod: FakeProduction, clusters: Clusters
 ) -> None:
