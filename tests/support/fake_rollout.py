@@ -72,7 +72,7 @@ class FakeRollout(FakeCluster):
     def change(self, manager: str, **spec: Any) -> None:
         self.spec |= spec
         assert self.spec["progressDeadlineSeconds"] > self.spec["minReadySeconds"], "it is invalid"
-        fields = {"f:spec": {f"f:{name}": {} for name in spec}}
+        fields: Manifest = {"f:spec": {f"f:{name}": {} for name in spec}}
         self.metadata["managedFields"].append({"manager": manager, "fieldsV1": fields})
         self.metadata["generation"] += 1
         self._reconcile()
@@ -209,7 +209,7 @@ class FakeRollout(FakeCluster):
             replica_set["spec"]["replicas"] = len(self._started[image])
             replica_set["status"] = {"readyReplicas": len(self._ready(image))}
             self.others[f"replicasets/api-{image}"] = replica_set
-            self.pods += self._pods(image)
+            self.pods += self._pods_of(image)
         for number in self._started.get("never-ready", ()):
             about = {"involvedObject": {"name": f"api-{number}"}, "lastTimestamp": self._time(0)}
             self.others[f"events/{number}"] = about | {"reason": "Unhealthy", "message": PROBE}
@@ -220,7 +220,7 @@ class FakeRollout(FakeCluster):
         own = [item for item in self.pods if item["metadata"]["namespace"] == NAMESPACE]
         return Response(200, json.dumps({"items": own}))
 
-    def _pods(self, image: str) -> Iterator[Manifest]:
+    def _pods_of(self, image: str) -> Iterator[Manifest]:
         for number, started in self._started[image].items():
             ready = {"type": "Ready", "status": str(number in self._ready(image))}
             ready["lastTransitionTime"] = self._time(started + _START_SECONDS)

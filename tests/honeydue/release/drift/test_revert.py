@@ -149,7 +149,7 @@ def test_pulumi_takes_over_manual_fields_but_not_metadata_or_status(
 ) -> None:
     live = production.declare(Deployment, "api", spec={"replicas": 3})
     live["spec"]["paused"] = True
-    manual = {"f:spec": {"f:paused": {}}, "f:metadata": {"f:annotations": {}}}
+    manual: dict[str, Any] = {"f:spec": {"f:paused": {}}, "f:metadata": {"f:annotations": {}}}
     controller = {"manager": "k3s", "operation": "Update", "fieldsV1": {"f:status": {}}}
     live["metadata"]["managedFields"] = [
         BY_PULUMI | {"fieldsV1": {"f:spec": {"f:replicas": {}}}},

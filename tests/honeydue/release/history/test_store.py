@@ -28,7 +28,7 @@ def deploy(state: Sequence[dict[str, Any]], number: int) -> Recording:
         store.archive(pending.succeeded())
         await store.save("revision-finished", pending.succeeded())
 
-    return record(lambda: pulumi.Output.from_input(save()).apply(str))
+    return record(lambda: pulumi.Output.from_input("").apply(lambda _: save()))
 
 
 def statuses(history: History) -> list[str]:

@@ -72,7 +72,7 @@ class Production:
         for name in (DECLARED, UNUSED):
             cluster.add(Secret, name)
         self.worker = self.add_singleton("worker")
-        pod = {"initContainers": [], "containers": [{"env": []}]}
+        pod: dict[str, Any] = {"initContainers": [], "containers": [{"env": []}]}
         for name in ("database-backup", "api-pre-deploy"):
             template = {"metadata": {"labels": {NAME: name}}, "spec": {"template": {"spec": pod}}}
             about = {"annotations": {SPEC_HASH: "1234"}}
