@@ -5,22 +5,24 @@ from pathlib import Path
 
 import pytest
 
-from rehearsal.clouds.cloudflare import FakeCloudflare
 from tests.ops.moving.two_clusters import TwoClusters
+from tests.support.fake_production import FakeProduction
 from tests.support.redis import LocalRedis
 
 
 @pytest.fixture
-def clusters(
-    tmp_path: Path, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
-) -> TwoClusters:
+def clusters(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> TwoClusters:
     """Provide both clusters of an application without Redis, which is faster to move."""
-    return TwoClusters(tmp_path, cloudflare, monkeypatch)
+    both = TwoClusters(prod, monkeypatch)
+    both.start_before_the_move()
+    return both
 
 
 @pytest.fixture
 def with_redis(
-    tmp_path: Path, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
+    prod: FakeProduction, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[TwoClusters]:
     with LocalRedis(tmp_path / "old") as old, LocalRedis(tmp_path / "new") as new:
-        yield TwoClusters(tmp_path, cloudflare, monkeypatch, (old, new))
+        both = TwoClusters(prod, monkeypatch, (old, new))
+        both.start_before_the_move()
+        yield both

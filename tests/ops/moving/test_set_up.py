@@ -11,7 +11,7 @@ import pytest
 
 from ops.moving import set_up
 from ops.moving.values import holds_a_secret
-from tests.support.fake_move import Clusters
+from tests.ops.moving.two_clusters import TwoClusters
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_pulumi import read_config
 
@@ -23,7 +23,7 @@ def encoded(**data: str) -> dict[str, str]:
 def test_no_possible_secret_is_imported_in_plaintext_and_a_second_import_overwrites_nothing(
     prod: FakeProduction, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clusters = Clusters(prod)
+    clusters = TwoClusters(prod, monkeypatch)
     old = clusters.old
     login = {"auths": {"registry.test": {"username": "admin", "password": "walnut"}}}
     old.add("secrets", "pull", data=encoded(**{".dockerconfigjson": json.dumps(login)}))

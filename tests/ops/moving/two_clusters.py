@@ -1,218 +1,270 @@
-"""An old and a new cluster behind one Cloudflare zone, for tests of the whole `ops move`.
+"""An old and a new cluster beside a `FakeProduction`, for tests of the move.
 
-The Kubernetes APIs, `kubectl exec`, Cloudflare and Pulumi's engine are fakes. Redis is real.
+The Kubernetes APIs, `kubectl` and Cloudflare's proxy are fakes. Redis is either real, or an empty
+fake for the fast tests.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import subprocess
+from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 from unittest import mock
-from urllib.parse import urlsplit
 
-import httpx
+import httpx2
 import pytest
-from werkzeug.test import Client
+from werkzeug.wrappers import Request, Response
 
 from honeydue.clients.cloudflare import CREATED_BY
 from honeydue.clients.kubernetes import lock
-from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Response
-from honeydue.clients.pulumi.state import ROOT
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Finding
-from honeydue.k3s import go_yaml
 from honeydue.moving.records import parked
-from ops.moving import checks, command, json_cluster, pods, sides
-from ops.pulumi.cli import Cli
+from ops.moving import checks, command
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
-from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.traffic.edge import ErrorPage, find
 from tests.support import sample
-from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
-from tests.support.fake_stack import PlainSettings
+from tests.support.fake_production import HOST, NODES, OLD_CLUSTER, FakeProduction, kubeconfig
 from tests.support.redis import PASSWORD, LocalRedis
 
-SETTINGS: Final = sample.settings()
-API, APEX, ADMIN = SETTINGS.hosts
-_KINDS: Final = {
-    "/api/v1": {"services": "Service", "pods": "Pod"},
-    "/apis/apps/v1": {"deployments": "Deployment"},
-    "/apis/networking.k8s.io/v1": {"ingresses": "Ingress"},
-    "/apis/traefik.io/v1alpha1": {"middlewares": "Middleware", "ingressroutes": "IngressRoute"},
+Object = dict[str, Any]
+
+APEX: Final = HOST.removeprefix("api.")
+ADMIN: Final = f"admin.{APEX}"
+OLD_ADDRESS: Final = "203.0.113.9"
+_PLURALS: Final = {
+    "/api/v1": {
+        "Pod": "pods",
+        "Service": "services",
+        "Secret": "secrets",
+        "ConfigMap": "configmaps",
+    },
+    "/apis/apps/v1": {"Deployment": "deployments"},
+    "/apis/networking.k8s.io/v1": {"Ingress": "ingresses"},
+    "/apis/traefik.io/v1alpha1": {"Middleware": "middlewares", "IngressRoute": "ingressroutes"},
 }
-_LISTS: Final = (
-    *("services", "ingresses", "middlewares", "ingressroutes"),
-    *("statefulsets", "clusterrolebindings"),
-)
-"""The kinds that the move lists, and that FakeCluster does not know."""
-
-
-def _stack_file(*, has_redis: bool) -> str:
-    """Return short settings, because a move spends most of its time parsing them."""
-    image = {"image": sample.FOREIGN}
-    config = {name: sample.CONFIG[name] for name in ("hcloudToken", "cloudflareToken", "dns")}
-    config["operator"] = {"apiCidrs": ["203.0.113.7/32"], "sshPublicKey": sample.SSH_KEY}
-    config["services"] = {
-        "api": {**image, "primary": True, "port": 8000, "hosts": ["api", "@"]},
-        "admin": {**image, "port": 8000, "hosts": ["admin"]},
-        "worker": {**image, "calls": ["redis"] if has_redis else []},
-    }
-    sample.STANDBY(config)
-    return go_yaml.dump({"config": {f"honeydue:{name}": config[name] for name in config}})
+_POD_DEFAULTS: Final[Object] = {
+    "dnsPolicy": "ClusterFirst",
+    "restartPolicy": "Always",
+    "securityContext": {},
+    "terminationGracePeriodSeconds": 30,
+}
+_KUBECTL: Final = """\
+case "$*" in
+  "config view"*) all="$*"; cd {folder} && exec cat "${{all##*--kubeconfig=}}" ;;
+  *" old-redis-0 "* | *" new-redis-0 "*) ;;
+  *) echo 'executable file not found' >&2; exit 1 ;;
+esac
+"""
+"""Only Redis's image has any tools. One of the next two scripts runs them."""
+_REAL_REDIS: Final = f"""\
+while [ "$1" != -- ]; do shift; done
+shift
+exec env -i PATH="$PATH" REDISCLI_AUTH='{PASSWORD}' "$@"
+"""
+_EMPTY_REDIS: Final = """\
+case "$*" in
+  *PING) echo PONG ;;
+  *keyspace) echo db0:keys=1 ;;
+  *KEYS*asynq:\\*) ;;
+  *"old-redis"*" 0 export") echo 'copy from old' >> {folder}/steps; echo '{exported}' ;;
+  *"new-redis"*" 0 export") echo 'copy from new' >> {folder}/steps; echo '{exported}' ;;
+  *" 0 import" | *" 0 forget") echo '[]' ;;
+  *) exit 1 ;;
+esac"""
 
 
 class Killed(BaseException):
     """Stops a command as SIGKILL does: its cleanup cannot change anything either."""
 
 
-class Side(FakeCluster):
-    """A cluster that runs the sample application. Its Deployments scale instantly."""
+class Side:
+    """A cluster with api, a worker and Redis. Its Deployments scale instantly."""
 
-    def __init__(self, name: str, address: str, redis: LocalRedis | None) -> None:
-        super().__init__()
-        self.name, self.address, self.redis = name, address, redis
-        self.statuses = dict.fromkeys(SETTINGS.hosts, 200)
+    def __init__(self, name: str, steps: Path, redis: LocalRedis | None) -> None:
+        self.name = name
+        self.redis = redis
+        self.objects: dict[str, dict[str, Object]] = defaultdict(dict)
+        self.statuses: dict[str, int] = {}
         """The status that the application returns for each host."""
-        self.before_change: Callable[[], None] = lambda: None
-        for namespace in ("kube-system", NAMESPACE):
-            self.others[f"namespaces/{namespace}"] = {"metadata": {"uid": f"{name}-{namespace}"}}
-        for service, hosts in (("api", [API, APEX]), ("admin", [ADMIN])):
-            self._add_deployment(service, port=8000)
-            backend = {"service": {"name": service, "port": {"number": 8000}}}
-            rules = [{"host": host, "http": {"paths": [{"backend": backend}]}} for host in hosts]
-            self._add("ingresses", service, {"rules": rules})
-            entry_points = {"traefik.ingress.kubernetes.io/router.entrypoints": "web"}
-            self.others[f"ingresses/{service}"]["metadata"]["annotations"] = entry_points
-        self._add_deployment("worker")
-        if redis:
-            self._add_deployment("redis", port=int(redis.port))
+        self.is_up = True
+        self._steps = steps
+        for namespace in ("kube-system", "honeydue"):
+            self.add("namespaces", namespace)
+        self.add_deployment("api", port=80)
+        self.add_deployment("worker")
+        self.add_deployment("redis", port=int(redis.port) if redis else 6379)
+        self.add_ingress("api", HOST)
 
-    def _add(self, plural: str, name: str, spec: dict[str, Any]) -> None:
-        metadata = {"name": name, "namespace": NAMESPACE}
-        self.others[f"{plural}/{name}"] = {"metadata": metadata, "spec": spec}
+    def add(self, plural: str, name: str, **fields: Any) -> Object:
+        about = {"name": name, "namespace": "honeydue", "uid": f"{self.name}-{name}"}
+        about["creationTimestamp"] = "2026-12-01T03:00:00Z"
+        self.objects[plural][name] = {"metadata": about, **fields}
+        return self.objects[plural][name]
 
-    def _add_deployment(self, name: str, port: int = 0) -> None:
-        labels = {NAME: name}
-        spec = {"containers": [{"name": name, "image": f"registry.test/acme/shop-{name}:1"}]}
-        template = {"metadata": {"labels": labels}, "spec": spec}
-        self._add("deployments", name, {"selector": {"matchLabels": labels}, "template": template})
+    def add_deployment(self, service: str, port: int = 0) -> None:
+        labels = {"app": service}
+        container = {"name": service, "image": f"{service}:1@sha256:{0:064}"}
+        template = {
+            "metadata": {"labels": labels},
+            "spec": _POD_DEFAULTS | {"containers": [container]},
+        }
+        spec = {
+            "selector": {"matchLabels": labels},
+            "template": template,
+            "strategy": {"type": "Recreate"},
+        }
+        self.add("deployments", service, spec=spec)
+        self.scale(service, int(service != "worker"))
         if port:
             ports = [{"port": port, "targetPort": port, "protocol": "TCP"}]
-            self._add("services", name, {"type": "ClusterIP", "selector": labels, "ports": ports})
-        self.scale(name, 1)
+            self.add(
+                "services", service, spec={"type": "ClusterIP", "selector": labels, "ports": ports}
+            )
 
-    def scale(self, name: str, replicas: int) -> None:
-        spec = self.others[f"deployments/{name}"]["spec"]
+    def add_ingress(self, service: str, *hosts: str) -> None:
+        path = {"path": "/", "backend": {"service": {"name": service, "port": {"number": 80}}}}
+        rules = [{"host": host, "http": {"paths": [path]}} for host in hosts]
+        entry_points = {"traefik.ingress.kubernetes.io/router.entrypoints": "web"}
+        ingress = self.add("ingresses", service, spec={"rules": rules})
+        ingress["metadata"]["annotations"] = entry_points
+        self.statuses |= dict.fromkeys(hosts, 200)
+
+    def scale(self, service: str, replicas: int) -> None:
+        spec = self.objects["deployments"][service]["spec"]
         spec["replicas"] = replicas
-        self.pods = [other for other in self.pods if other["metadata"]["labels"][NAME] != name]
+        prefix = f"{self.name}-{service}-"
+        self.objects["pods"] = {
+            name: pod for name, pod in self.objects["pods"].items() if not name.startswith(prefix)
+        }
         for number in range(replicas):
-            created = pod(f"{name}-{number}", "honeydue-1", **{NAME: name})
-            created["metadata"]["creationTimestamp"] = "2026-12-26T03:00:00Z"
-            created["metadata"]["ownerReferences"][0]["name"] = name
-            created["spec"] |= spec["template"]["spec"]
-            self.pods.append(created)
+            status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+            pod_spec = dict(spec["template"]["spec"])
+            pod = self.add("pods", f"{prefix}{number}", spec=pod_spec, status=status)
+            pod["metadata"]["labels"] = {"app": service}
 
     @property
     def runs_the_worker(self) -> bool:
-        return bool(self.others["deployments/worker"]["spec"]["replicas"])
+        return bool(self.objects["deployments"]["worker"]["spec"]["replicas"])
 
     def lose(self) -> None:
-        self.health = dict.fromkeys(self.servers, NO_RESPONSE)
+        self.is_up = False
 
-    def serve(self, request: httpx.Request) -> httpx.Response:
+    def serve(self, request: Request) -> Response:
         """Respond as Traefik and the application do, including through an IngressRoute."""
-        if self.health:
-            return httpx.Response(522)
-        if request.url.host in self.statuses:
-            return httpx.Response(self.statuses[request.url.host])
-        for ingress_route in self._listed("ingressroutes"):
+        if not self.is_up:
+            return Response(status=522)
+        if request.host in self.statuses:
+            return Response(status=self.statuses[request.host])
+        for ingress_route in self.objects["ingressroutes"].values():
             for route in ingress_route["spec"]["routes"]:
                 host, path, header, token = route["match"].split("`")[1::2]
-                is_addressed = request.url.host == host and request.url.path.startswith(path)
+                is_addressed = request.host == host and request.path.startswith(path)
                 if is_addressed and request.headers.get(header) == token:
-                    middleware = self.others[f"middlewares/{route['middlewares'][0]['name']}"]
+                    middleware = self.objects["middlewares"][route["middlewares"][0]["name"]]
                     headers = middleware["spec"]["headers"]
                     status = self.statuses[headers["customRequestHeaders"]["Host"]]
-                    return httpx.Response(status, headers=headers["customResponseHeaders"])
-        return httpx.Response(404)
+                    return Response(status=status, headers=headers["customResponseHeaders"])
+        return Response(status=404)
 
-    def _listed(self, plural: str) -> list[Any]:
-        return [item for key, item in self.others.items() if key.startswith(f"{plural}/")]
-
-    def _response_for(self, own: Response, method: str, where: str, body: Any) -> Response:
-        if not own.ok:
-            return own
-        if method != "GET" and "traefik.io" not in where:  # Users cannot reach the move's routes.
-            self.before_change()
-        url = urlsplit(where)
-        *_, plural, name = url.path.split("/")
-        if method == "PATCH" and "fieldManager=" in url.query:  # a server-side apply
-            body["metadata"]["namespace"] = NAMESPACE
-            self.others[f"{plural}/{name}"] = body
-        elif method == "PATCH" and plural == "deployments":
-            self.scale(name, body["spec"]["replicas"])
-        elif method == "GET" and (document := self._discovery_or_list(url.path)):
-            return Response(200, json.dumps(document))
-        return super()._response_for(own, method, where, body)
-
-    def _discovery_or_list(self, path: str) -> dict[str, Any]:
+    def respond(self, request: httpx2.Request) -> httpx2.Response:
+        """Respond as the Kubernetes API does."""
+        path = request.url.path
+        *_, plural, name = path.split("/")
+        if request.method != "GET":
+            return self._change(request, plural, name)
         if path == "/apis":
-            versions = [root.removeprefix("/apis/") for root in _KINDS if root != "/api/v1"]
-            return {"groups": [{"preferredVersion": {"groupVersion": v}} for v in versions]}
-        if path in _KINDS:
-            resources = [
-                {"name": plural, "kind": kind, "namespaced": True, "verbs": ["list"]}
-                for plural, kind in _KINDS[path].items()
-            ]
-            return {"resources": resources}
-        plural = path.rpartition("/")[2]
-        return {"items": self._listed(plural)} if plural in _LISTS else {}
+            versions = [root.removeprefix("/apis/") for root in _PLURALS if root != "/api/v1"]
+            return _ok(groups=[{"preferredVersion": {"groupVersion": v}} for v in versions])
+        if path in _PLURALS:
+            common = {"namespaced": True, "verbs": ["list"]}
+            kinds = _PLURALS[path]
+            return _ok(resources=[{"kind": kind, "name": kinds[kind], **common} for kind in kinds])
+        if plural in ("v1", "v1alpha1", "honeydue"):
+            return _ok(items=list(self.objects[name].values()))
+        found = self.objects[plural].get(name)
+        return _ok(**found) if found else httpx2.Response(404, json={})
+
+    def _change(self, request: httpx2.Request, plural: str, name: str) -> httpx2.Response:
+        if self.name == "new" and plural in ("middlewares", "ingressroutes"):
+            if request.method == "DELETE":
+                found = self.objects[plural].pop(name, None)
+                return _ok() if found else httpx2.Response(404, json={})
+            assert _is_an_apply(request)
+            return _ok(**self.add(plural, name, spec=json.loads(request.content)["spec"]))
+        assert (request.method, plural) == ("PATCH", "deployments")
+        replicas = json.loads(request.content)["spec"]["replicas"]
+        if replicas != self.objects[plural][name]["spec"]["replicas"]:
+            with self._steps.open("a") as steps:
+                print("start" if replicas else "stop", self.name, name, file=steps)
+        self.scale(name, replicas)
+        return _ok(**self.objects[plural][name])
 
 
 class TwoClusters:
-    """Production just before the move: the old cluster has the traffic and the worker."""
+    """Adds an old cluster. The new one keeps its ConfigMaps, and so its lock, in `prod.cluster`."""
 
     def __init__(
         self,
-        folder: Path,
-        cloudflare: FakeCloudflare,
+        prod: FakeProduction,
         monkeypatch: pytest.MonkeyPatch,
         redis: tuple[LocalRedis, LocalRedis] | None = None,
     ) -> None:
-        self.old = Side("old", "192.0.2.1", redis[0] if redis else None)
-        self.new = Side("new", "192.0.2.9", redis[1] if redis else None)
-        self.new.scale("worker", 0)
-        self.new.own_the_clock(monkeypatch)
-        self.old.before_change = self.new.before_change = self._step
+        self._prod = prod
+        self._steps = prod.folder / "steps"
+        self._steps.touch()
+        self._steps_left: int | None = None
         self.observe: Callable[[], None] = lambda: None
         """Called before each step: a change to a cluster, a Redis import, or a wait."""
-        self._steps_left: int | None = None
-
-        self.stack = Stack("prod", folder)
-        self.stack.settings = PlainSettings(Cli("prod", folder))
-        resources = [{"type": ROOT, "urn": "", "outputs": {"adminKubeconfig": "new.yaml"}}]
-        self.stack.backend = mock.Mock(state=lambda: {"resources": resources}, locked=lambda: None)
-        self.stack.engine = self.pulumi = mock.Mock(**{"preview.return_value": []})
-        self.stack.settings.file.write_text(_stack_file(has_redis=bool(redis)))
-
-        self._cloudflare = cloudflare
-        for host in SETTINGS.hosts:
-            self._add_record(host, self.old.address, None)
-            standby = parked("new", host, SETTINGS.dns.zone)
-            self._add_record(standby, self.new.address, f"honeydue-1{CREATED_BY}prod")
-
-        monkeypatch.setattr("ops.pulumi.stack._connect", lambda _: self.new)
-        monkeypatch.setattr(sides, "old_cluster", self._connect)
-        monkeypatch.setattr(pods, "kubectl", self._kubectl)
-        monkeypatch.setattr(urls, "_Transport", lambda: httpx.MockTransport(self._proxy))
+        self.old = Side("old", self._steps, redis[0] if redis else None)
+        self.new = Side("new", self._steps, redis[1] if redis else None)
+        self.kubeconfig = prod.folder / "old.yaml"
+        self.kubeconfig.write_text(kubeconfig(["old-9"]))
+        (prod.folder / "new.yaml").write_text(kubeconfig(NODES))
+        prod.network.kubernetes = self._respond
+        self._install_kubectl(monkeypatch)
         monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 0)
         monkeypatch.setattr(command, "time", mock.Mock(sleep=lambda _: self._step()))
         monkeypatch.setattr(command, "QUIET_MINUTES", range(60))
+
+    def start_before_the_move(self) -> None:
+        """Give the old cluster the worker, and the traffic of three hosts."""
+        admin = {"image": sample.FOREIGN, "port": 80, "hosts": ["admin"]}
+        self._prod.edit(
+            {
+                "honeydue:services.api.primary": True,
+                "honeydue:services.api.hosts": ["api", "@"],
+                "honeydue:services.admin": admin,
+            }
+        )
+        for side in (self.old, self.new):
+            side.add_deployment("admin", port=80)
+            side.add_ingress("admin", ADMIN)
+            side.add_ingress("api", HOST, APEX)
+        clouds = self._prod.clouds
+        with clouds.cloudflare.store.transaction() as state:
+            for record in state["records"].values():
+                if record["name"] == HOST:
+                    record["name"] = parked("new", HOST, APEX)
+        for host in (APEX, ADMIN):
+            comment = f"honeydue-1{CREATED_BY}prod"
+            clouds.add_record(parked("new", host, APEX), "203.0.113.1", comment)
+        for host in self.old.statuses:
+            clouds.add_record(host, OLD_ADDRESS, OLD_CLUSTER)
+        self._start_on(self.old, has_redis=bool(self.old.redis))
+
+    def start_after_the_move(self) -> None:
+        """Give the new cluster the worker and the traffic."""
+        self._prod.clouds.add_record(parked("old", HOST, APEX), OLD_ADDRESS, OLD_CLUSTER)
+        self._start_on(self.new, has_redis=True)
+
+    @property
+    def stack(self) -> Stack:
+        return self._prod.stack
 
     def move(self, kubeconfig: str = "", **options: Any) -> Outcome:
         return command.move(self.stack, kubeconfig, yes=True, **options)
@@ -224,7 +276,7 @@ class TwoClusters:
             self.move(back=back)
         except Killed:
             # tests/ops/cluster/test_lock.py shows that a dead process's lock is ignored.
-            self.new.others.pop(f"configmaps/{lock.NAME}", None)
+            self._prod.cluster.others.pop(f"configmaps/{lock.NAME}", None)
             return True
         finally:
             self._steps_left = None
@@ -232,18 +284,23 @@ class TwoClusters:
 
     def findings(self) -> list[Finding]:
         """Return the problems with the move that `ops status` reports."""
-        lines = checks.check(self.stack, self.new, self.stack.settings.services)
+        lines = checks.check(self.stack, self._prod.cluster, self.stack.settings.services)
         return [line for line in lines if isinstance(line, Finding)]
 
     @property
     def serving(self) -> set[str]:
         """The clusters that DNS sends users to."""
-        return {side.name for host in SETTINGS.hosts for side in self._origins(host)}
+        return {side.name for host in self.new.statuses for side in self._origins(host)}
 
     @property
     def working(self) -> set[str]:
         """The clusters that run the worker."""
         return {side.name for side in (self.old, self.new) if side.runs_the_worker}
+
+    @property
+    def steps(self) -> list[str]:
+        """The changes of replicas and the reads of Redis data, in order."""
+        return self._steps.read_text().splitlines()
 
     def _step(self) -> None:
         self.observe()
@@ -252,36 +309,79 @@ class TwoClusters:
         if self._steps_left:
             self._steps_left -= 1
 
-    def _add_record(self, name: str, address: str, comment: str | None) -> None:
-        record = {"name": name, "type": "A", "content": address, "proxied": True, "ttl": 1}
-        response = Client(self._cloudflare.wsgi_app).post(
-            f"/client/v4/zones/{SETTINGS.dns.zone_id}/dns_records",
-            json=record | {"comment": comment},
-            headers={"Authorization": f"Bearer {sample.CONFIG['cloudflareToken']}"},
-        )
-        assert response.status_code == 200
+    def _start_on(self, side: Side, *, has_redis: bool) -> None:
+        side.scale("worker", 1)
+        worker: Object = {"build": {"target": "worker"}, "singleton": True}
+        if has_redis:
+            worker["calls"] = ["redis"]
+        move = {
+            "users": side.name,
+            "worker": side.name,
+            "kubeconfig": self.kubeconfig.name,
+            "workers": {"worker": "worker"},
+        }
+        self._prod.edit({"honeydue:services.worker": worker, "honeydue:move": move})
+        names = [
+            name
+            for host in side.statuses
+            for name in (host, parked("old", host, APEX), parked("new", host, APEX))
+        ]
+        self._prod.network.apps |= dict.fromkeys(names, self._proxy)
+        with self._prod.clouds.cloudflare.store.transaction() as state:
+            for record in state["records"].values():
+                if record["name"] in names:
+                    record["proxied"] = True
+
+    def _install_kubectl(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        folder = self._prod.folder
+        exported = json.dumps({"cursor": "0", "entries": []})
+        empty = _EMPTY_REDIS.format(folder=folder, exported=exported)
+        redis = _REAL_REDIS if self.old.redis else empty
+        self._prod.install_tool("kubectl", _KUBECTL.format(folder=folder) + redis)
+        start: Callable[..., None] = subprocess.Popen.__init__
+
+        def start_after_a_step(process: object, args: Any, *rest: Any, **options: Any) -> None:
+            if args[-1] in ("import", "forget"):
+                self._step()
+            start(process, args, *rest, **options)
+
+        monkeypatch.setattr(subprocess.Popen, "__init__", start_after_a_step)
+
+    def _side_at(self, address: str) -> Side:
+        return self.old if address == OLD_ADDRESS else self.new
 
     def _origins(self, host: str) -> list[Side]:
-        addresses = find(self._cloudflare.app.store.snapshot(), host).origins
-        return [side for side in (self.old, self.new) if side.address in addresses]
+        addresses = find(self._prod.clouds.cloudflare.store.snapshot(), host).origins
+        return [self._side_at(address) for address in addresses]
 
-    def _proxy(self, request: httpx.Request) -> httpx.Response:
+    def _proxy(self, environ: Any, start_response: Any) -> Any:
+        """Act as Cloudflare's proxy, as a WSGI application."""
+        request = Request(environ)
         try:
-            return self._origins(request.url.host)[0].serve(request)
+            response = self._origins(request.host)[0].serve(request)
         except ErrorPage as page:
-            return httpx.Response(page.status)
+            response = Response(status=page.status)
+        return response(environ, start_response)
 
-    def _connect(self, kubeconfig: str) -> json_cluster.Cluster:
-        return json_cluster.Cluster({"old": self.old, "new": self.new}[Path(kubeconfig).stem])
-
-    def _kubectl(
-        self, side: Side, *arguments: str, stdin: bytes
-    ) -> subprocess.CompletedProcess[bytes]:
-        """Run `kubectl exec`. Only Redis's image has any tools."""
-        if not side.redis or "redis-0" not in arguments:
-            return subprocess.CompletedProcess(arguments, 1, b"", b"executable file not found")
-        if arguments[-1] in ("import", "forget"):
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
+        side, path = self._side_at(request.url.host), request.url.path
+        if not side.is_up:
+            raise httpx2.ConnectTimeout("no response")
+        if request.method != "GET" and "traefik.io" not in path:  # Users cannot reach these routes.
             self._step()
-        words = arguments[arguments.index("--") + 1 :]
-        variables = {"PATH": os.environ["PATH"], "REDISCLI_AUTH": PASSWORD}
-        return subprocess.run(words, env=variables, input=stdin, capture_output=True, check=False)
+        if side is self.old:
+            return self.old.respond(request)
+        if "/configmaps" in path and _is_an_apply(request):
+            self._prod.add_config_map(path.rpartition("/")[2], json.loads(request.content)["data"])
+            return _ok()
+        if "/configmaps" in path or path.endswith(("/version", "/namespaces/honeydue")):
+            return self._prod.cluster.respond(request)
+        return self.new.respond(request)
+
+
+def _is_an_apply(request: httpx2.Request) -> bool:
+    return bool(request.headers.get("Content-Type") == "application/apply-patch+yaml")
+
+
+def _ok(**document: Any) -> httpx2.Response:
+    return httpx2.Response(200, json=document)
