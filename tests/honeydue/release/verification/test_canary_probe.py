@@ -1,4 +1,4 @@
-"""Which evidence lets a canary pass its `smokeTest` paths. test_canary_rollout.py uses it."""
+"""Which evidence lets a canary pass its `smokeTest` paths. test_canary.py uses it."""
 
 from __future__ import annotations
 
