@@ -185,8 +185,8 @@ class FakeApi(FakeCluster):
             if key[0] == plural and namespace in ("", key[1]) and _selects(request, item)
         }
         if request.method == "DELETE":
-            for one in selected:
-                del self.objects[one]
+            for key in selected:
+                del self.objects[key]
         return httpx2.Response(200, json={"items": list(selected.values())})
 
     def _object(

@@ -474,7 +474,9 @@ class FakeProduction:
 
     def interrupt(self, entry: Resource) -> None:
         """Simulate a `pulumi up` that was killed while it created this resource."""
-        self.pulumi.resources = [one for one in self.pulumi.resources if one["urn"] != entry["urn"]]
+        self.pulumi.resources = [
+            other for other in self.pulumi.resources if other["urn"] != entry["urn"]
+        ]
         begun = {key: entry[key] for key in entry.keys() - {"id", "outputs"}}
         self.pulumi.pending.append({"type": "creating", "resource": begun})
 

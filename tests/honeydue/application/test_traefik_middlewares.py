@@ -71,7 +71,9 @@ class WithTraefik(FakeCluster):
     def _log(self, name: str) -> str:
         errors = {"none": 'middleware "honeydue-none@kubernetescrd" does not exist'}
         if name == "traefik-2":
-            errors = errors | self.errors if self.clock >= self.delay else {}
+            if self.clock < self.delay:
+                return ""
+            errors |= self.errors
         return "\n".join(
             ERROR.format(json.dumps(message), route["metadata"]["name"])
             for route in self.routes

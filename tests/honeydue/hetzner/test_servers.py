@@ -74,7 +74,7 @@ def test_addresses_and_network_outlive_the_servers(production: Recording) -> Non
     network = production.one("hcloud:index/network:Network")
     assert network.protect
     assert production.one("NetworkSubnet").protect
-    (request,) = (one for one in production.requests if one.get("type") == network.type)
+    (request,) = (sent for sent in production.requests if sent.get("type") == network.type)
     assert request["replaceOnChanges"] == ["name"], "so that renaming the cluster is refused"
     assert network.inputs["deleteProtection"]
 

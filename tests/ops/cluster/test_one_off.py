@@ -45,7 +45,7 @@ def created(prod: FakeProduction) -> list[dict[str, Any]]:
             prod.cluster.pods.append(ended(pods[-1]["metadata"]["name"], "database.run", 0, code=3))
             return httpx2.Response(201, json=pods[-1])
         if (request.method, kind) == ("GET", "pods"):
-            (found,) = (one for one in prod.cluster.pods if one["metadata"]["name"] == name)
+            (found,) = (pod for pod in prod.cluster.pods if pod["metadata"]["name"] == name)
             return httpx2.Response(200, json=found)
         return httpx2.Response(200) if name == "log" else prod.cluster.respond(request)
 

@@ -177,7 +177,9 @@ class Jobs:
             labels = {"batch.kubernetes.io/controller-uid": job["metadata"]["uid"]}
             self._cluster.pods.append(pod("job", "honeydue-1", "Job", **labels))
             (container,) = job["spec"]["template"]["spec"]["containers"]
-            self.variables.append({one["name"]: one.get("value", "") for one in container["env"]})
+            self.variables.append(
+                {variable["name"]: variable.get("value", "") for variable in container["env"]}
+            )
         return response
 
 

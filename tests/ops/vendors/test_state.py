@@ -31,7 +31,9 @@ VENDORS = ("hcloud:", "cloudflare:")
 
 
 def ids(resources: list[dict[str, Any]]) -> list[tuple[str, str]]:
-    return sorted((one["urn"], one["id"]) for one in resources if one["type"].startswith(VENDORS))
+    return sorted(
+        (entry["urn"], entry["id"]) for entry in resources if entry["type"].startswith(VENDORS)
+    )
 
 
 def declare_the_state(prod: FakeProduction) -> None:
@@ -106,7 +108,9 @@ def test_a_lost_state_is_reconstructed_although_the_first_repair_is_killed(
     complete_state(prod.stack)
 
     assert ids(prod.pulumi.resources) == complete
-    assert not [one for one in prod.pulumi.resources if one["type"].startswith(("tls:", "random:"))]
+    assert not [
+        entry for entry in prod.pulumi.resources if entry["type"].startswith(("tls:", "random:"))
+    ]
     assert prod.snapshot() | {"state": None} == before | {"state": None}
     assert not prod.plaintext(*SECRETS.values())
 
