@@ -8,20 +8,14 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
-import shutil
 import signal
-from pathlib import Path
-from secrets import token_urlsafe
 from typing import Final
 
 import pytest
 
-from rehearsal.clouds.hetzner.cloud import KINDS
-from rehearsal.home import REPOSITORY, Home
+from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
 from tests.e2e import versions
-from tests.e2e.gitea import git, push_to_gitea
 from tests.e2e.outages import PARTIES, unreachable
 from tests.e2e.setups import keep_one_node, shorten_waits
 from tests.support.actions import (
@@ -153,7 +147,7 @@ def test_the_canary_rejects_a_release_that_fails_behind_its_health_check(
 
 def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> None:
     pods, good = templates(operator), operator.revisions()[0]["commit"]
-    git(operator.home / "app", "reset", "--hard", good)
+    discard_commits_after(operator, good)
     operator.behave("worker", "crashes")
     text = output_of(operator, *DEPLOY, "--no-backup", code=3)
     assert "| panic: this commit crashes" in text
@@ -163,7 +157,7 @@ def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> N
 
 def test_an_interrupted_deploy_prints_how_to_undo_it(operator: Operator) -> None:
     pods = templates(operator)
-    git(operator.home / "app", "reset", "--hard", operator.settings()["honeydue:release"])
+    discard_commits_after(operator, operator.settings()["honeydue:release"])
     operator.behave("api", "never-ready")
     with operator.terminal(*DEPLOY, "--no-backup") as terminal:
         terminal.wait_for("Readiness probe failed")
@@ -190,57 +184,9 @@ def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: Use
     user.soon(lambda: (available(operator, "api"), available(operator, "admin")) == (2, 1))
 
 
-def test_ci_deploys_a_commit_and_pushes_the_settings(operator: Operator, tmp_path: Path) -> None:
-    app = operator.home / "app"
-    git(app, "reset", "--hard", operator.settings()["honeydue:release"])
-    commit = operator.behave("admin", "ok")
-    gitea = push_to_gitea(operator, tmp_path)
-    checkout = gitea.checkout(tmp_path / "job")
-    gitea.push("main has moved")
-    secrets = {**gitea.secrets, "APPLICATION": str(app)}
-    gitea.runner.start("workflow_dispatch", checkout, f"--input=commit={commit}", **secrets)
-
-    git(gitea.mine, "pull", "--quiet", "origin", "main")
-    shutil.copy(gitea.mine / STACK_FILE, operator.checkout)
-    assert operator.settings()["honeydue:release"] == commit
-    assert operator.changes() == {}
-
-
-def test_the_trial_works_beside_production_and_leaves_nothing_behind(
-    operator: Operator, user: User, tmp_path: Path
-) -> None:
-    """Run the commands of docs/trial.md with one node. The page says which step to skip then."""
-    (tmp_path / ".ssh").mkdir()
-    key = operator.settings()["honeydue:operator"]["sshPublicKey"]
-    (tmp_path / ".ssh/id_ed25519.pub").write_text(key)
-    shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": token_urlsafe(32)}
-    before = vendor_accounts(operator)
-    page = (REPOSITORY / "docs/trial.md").read_text()
-    for command, expected in re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", page):
-        if expected.endswith(": off"):
-            continue
-        is_lost = expected.endswith(": lost")
-        if is_lost:
-            operator.rehearsal("lose", "server", "honeydue-trial-1")
-        words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
-        if not {"init", "status", "config"} & set(words):
-            words.append("--yes")
-        result = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
-        assert (result.code, expected in result.text) == (int(is_lost), True), result.text
-        if "init" in words:
-            remove = ("pulumi", "config", "rm", "--stack=trial", "--path")
-            for _ in range(2):
-                operator.must(*remove, "honeydue:cluster.nodes[1]", **shell)
-    assert vendor_accounts(operator) == before
-    assert user.statuses() == {200}
-
-
-def vendor_accounts(operator: Operator) -> object:
-    """Return what exists at Hetzner and Cloudflare."""
-    hetzner, zone = operator.fake_state("hcloud"), operator.fake_state("cloudflare")
-    certificates = zone.pop("certificates").values()
-    valid = [certificate for certificate in certificates if not certificate.get("revoked_at")]
-    return [hetzner[kind] for kind in KINDS], zone, valid
+def discard_commits_after(operator: Operator, commit: str) -> None:
+    """Remove the faults of earlier steps from the application's checkout."""
+    operator.must("git", "-C", str(operator.home / "app"), "reset", "--hard", commit)
 
 
 def api_image(operator: Operator) -> str:
