@@ -25,6 +25,19 @@ from tests.support.workspace import request
 pytestmark = pytest.mark.gate
 
 NO_CHECKOUT: Final = "/nowhere"
+DOCKERFILE: Final = """\
+ARG GO_IMAGE
+FROM $GO_IMAGE AS build
+COPY . /src
+RUN mkdir /out && for name in api worker admin; do cat /src/$name/*.go > /out/$name; done
+FROM scratch AS api
+COPY --from=build /out/api /api
+FROM scratch AS worker
+COPY --from=build /out/worker /worker
+FROM scratch AS admin
+COPY --from=build /out/admin /admin
+"""
+"""The sample's stages without its compiler, which takes minutes. tests/e2e builds the original."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +81,8 @@ class Operator:
 def operator(forge: Forge, forge_home: Home) -> Operator:
     """Set up the build environment. trivy is fake, so images are not scanned."""
     images.prepare(forge_home)
+    (images.app_folder(forge_home) / "Dockerfile").write_text(DOCKERFILE)
+    images.commit(forge_home, "Compile nothing")
     images.write_docker(forge_home, forge.build_args)
     environment = os.environ | {
         "PATH": f"{forge_home.programs}:{os.environ['PATH']}",
