@@ -44,6 +44,7 @@ def test_a_newer_version_replaces_nothing_by_itself() -> None:
     agrees(PROMISE, "".join(lines))
 
 
+@pytest.mark.gate
 def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -181,6 +182,7 @@ def test_only_builds_get_the_token_that_may_write() -> None:
     assert who_gets("sample-registry-token") == remembered | {"release"}
 
 
+@pytest.mark.gate
 def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -195,6 +197,7 @@ def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
     rerun(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
 
 
+@pytest.mark.gate
 def test_an_interrupted_program_prints_no_traceback() -> None:
     """test_abandoned_program.py tests the other ways in which a program can end."""
     script = """
@@ -210,6 +213,7 @@ with unittest.mock.patch("honeydue.release.run.inputs.read_plan", side_effect=Ke
     assert "Traceback" not in result.stderr
 
 
+@pytest.mark.gate
 def test_a_failed_run_leaves_no_task_for_a_later_test(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail_at_the_network(resource: Recorded) -> Mapping[str, Any]:
         if resource.type == "hcloud:index/network:Network":

@@ -16,7 +16,7 @@ from tests.support.program import rerun, run
 from tests.support.recording import Recording
 from tests.support.sample import EVERYTHING, STANDBY
 
-pytestmark = pytest.mark.usefixtures("vendors")
+pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("vendors")]
 
 
 @pytest.fixture

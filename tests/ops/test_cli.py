@@ -61,6 +61,7 @@ def ops(*words: str, folder: Path, **variables: str) -> subprocess.CompletedProc
     return subprocess.run(command, env=os.environ | variables, check=False, **options)
 
 
+@pytest.mark.gate
 def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> None:
     (tmp_path / "ops").mkdir()  # The application may have a folder of that name.
     (tmp_path / "ops/__init__.py").touch()
@@ -96,6 +97,7 @@ def test_after_make_down_each_command_suggests_make_rehearse(
         ("deploy", "kubernetes:networking.k8s.io/v1:NetworkPolicy::policies-allow-dns"),
     ],
 )
+@pytest.mark.gate
 def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
     production: Production, name: str, leftover: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -111,6 +113,7 @@ def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
     assert json.loads(production.state.read_text()) == state
 
 
+@pytest.mark.gate
 def test_json_is_the_only_output_and_keeps_the_exit_code(
     production: Production, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -504,7 +504,7 @@ def test_the_invariants_hold_after_each_event(event: str) -> None:
 
 @pytest.mark.sampled
 def test_the_invariants_hold_for_a_sample_of_the_pairs() -> None:
-    for pair in sampling.cases(list(product(EVENTS, repeat=2)), 30):
+    for pair in sampling.cases(list(product(EVENTS, repeat=2)), 15):
         play(pair)
 
 

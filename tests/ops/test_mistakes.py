@@ -46,6 +46,7 @@ def error_of(command: str, production: Production, capsys: Output) -> str:
         ({"PULUMI_BACKEND_URL": "file://bin"}, "rebuild --yes", "logged in to has no stack test"),
     ],
 )
+@pytest.mark.gate
 def test_a_mistake_in_the_command_or_the_shell_is_explained(
     production: Production, capsys: Output, variables: dict[str, str], command: str, expected: str
 ) -> None:
@@ -53,6 +54,7 @@ def test_a_mistake_in_the_command_or_the_shell_is_explained(
         assert expected in error_of(command, production, capsys)
 
 
+@pytest.mark.gate
 def test_a_wrong_or_missing_passphrase_is_reported_until_it_is_in_the_default_file(
     production: Production, capsys: Output
 ) -> None:

@@ -22,6 +22,7 @@ def container(name: str, *changes: sample.Change) -> dict[str, Any]:
     return dict(pod(workloads(*changes)[name])["containers"][0])
 
 
+@pytest.mark.gate
 def test_a_migration_has_a_template_that_never_runs_by_itself() -> None:
     spec = declared(GROWN).named("workloads-api-pre-deploy").inputs["spec"]
     assert spec["suspend"]
@@ -30,6 +31,7 @@ def test_a_migration_has_a_template_that_never_runs_by_itself() -> None:
     assert job["template"]["spec"]["containers"][0]["args"] == ["migrate"]
 
 
+@pytest.mark.gate
 def test_another_repository_does_not_build_the_application_again() -> None:
     before, after = (declared(*changes).named("release") for changes in ([], [GROWN]))
     assert before.inputs["triggers"] == after.inputs["triggers"]
@@ -73,6 +75,7 @@ def test_a_build_secret_must_exist() -> None:
         assert f"secrets.{name}" in str(problem)
 
 
+@pytest.mark.gate
 def test_a_service_is_not_restarted_by_a_secret_it_does_not_list() -> None:
     more = config("secrets.STRIPE_KEY", "sample-stripe-key")
     assert container("agent", GROWN) == container("agent", GROWN, more)
@@ -99,6 +102,7 @@ def test_a_file_secret_is_not_an_environment_variable() -> None:
     assert worker["volumeMounts"][-1]["subPath"] == "APNS_AUTH_KEY"
 
 
+@pytest.mark.gate
 def test_variables_follow_those_they_reference_and_a_patch_is_merged() -> None:
     patch = {"name": "admin", "livenessProbe": None, "readinessProbe": {"periodSeconds": 1}}
     change = with_service(
@@ -121,6 +125,7 @@ def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
     assert FIELD_OWNER in metadata["annotations"].values()
 
 
+@pytest.mark.gate
 def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     patch = {"name": "api", "args": ["serve"], "startupProbe": {"periodSeconds": 1}, "stdin": True}
     job = declared(GROWN, with_service("api", patch={"containers": [patch]})).named(
@@ -130,6 +135,7 @@ def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     assert (own["args"], own["stdin"], "startupProbe" in own) == (["migrate"], True, False)
 
 
+@pytest.mark.gate
 def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
     job = {"entrypoint": ["/tool"], "command": ["up"]}
     change = sample.both(
@@ -151,6 +157,7 @@ def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
 @pytest.mark.parametrize(
     "given", [["sh", "-c", "ping"], ["CMD", "sh", "-c", "ping"], ["CMD-SHELL", "ping"]]
 )
+@pytest.mark.gate
 def test_a_health_check_command_restarts_a_worker_but_not_its_migration(given: list[str]) -> None:
     change = with_service("worker", healthcheck=given, preDeploy=["migrate"])
     for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
@@ -158,6 +165,7 @@ def test_a_health_check_command_restarts_a_worker_but_not_its_migration(given: l
     assert "Probe" not in str(declared(change).named("workloads-worker-pre-deploy").inputs)
 
 
+@pytest.mark.gate
 def test_only_the_paused_job_is_suspended() -> None:
     job = {"extends": "api", "schedule": "0 3 * * *"}
     recording = declared(with_service("paused", **job, suspend=True), with_service("due", **job))

@@ -54,6 +54,7 @@ def backwards(stack: dict[str, Any]) -> None:
     ],
     ids=["release", "token", "setting", "secret"],
 )
+@pytest.mark.gate
 def test_configuration_change_restarts_only_its_readers(
     changes: tuple[sample.Change, ...], restarted: set[str]
 ) -> None:

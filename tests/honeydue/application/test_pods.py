@@ -113,6 +113,7 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
         assert spread["nodeTaintsPolicy"] == "Honor", "nor does a dead node, which has none"
 
 
+@pytest.mark.gate
 def test_a_single_node_gets_the_declared_replicas_and_one_coredns() -> None:
     """A second CoreDNS pod would stay Pending forever."""
     one_node = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
@@ -189,6 +190,7 @@ def test_a_full_redis_deletes_no_lock_of_the_queue_and_can_rewrite_its_file() ->
     assert "'limits': {'memory': '3072Mi'}" in str(redis_deployment(own, config="", secret=""))
 
 
+@pytest.mark.gate
 def test_a_managed_redis_needs_only_the_settings_in_the_book() -> None:
     changes = [sample.with_service(name, calls=[], egress=[6380]) for name in ("api", "worker")]
     changes.append(sample.config("secrets.REDIS_URL", "rediss://:password@redis.vendor.net:6380"))

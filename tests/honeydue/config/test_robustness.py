@@ -47,12 +47,19 @@ def paths(value: Any, path: str = "") -> Iterator[str]:
             yield from paths(part, f"{path}.{key}" if path else str(key))
 
 
+def test_a_misplaced_secret_is_never_shown() -> None:
+    for path in paths(CONFIG):
+        assert SECRET not in error_output(config(path, f"{SECRET}!")), path
+
+
 @pytest.mark.parametrize("path", [*paths(CONFIG), "envFil"])
+@pytest.mark.gate
 def test_error_for_an_odd_setting_hides_its_value(path: str) -> None:
     for odd in ODD:
         assert SECRET not in error_output(config(path, odd))
 
 
+@pytest.mark.gate
 def test_error_for_an_odd_variable_hides_its_value() -> None:
     for name in (*(variable.name for variable in ENVIRONMENT), "SECRET_KEY", "PORT", "UNKNOWN_KEY"):
         for odd in ODD:

@@ -120,6 +120,7 @@ def test_under_one_percent_of_good_releases_are_rejected() -> None:
 @pytest.mark.parametrize(
     ("response", "limit"), [(FAILED, 8), (REFUSED, 8), (HANGS, 12), (("slow", 8, "/tasks"), 20)]
 )
+@pytest.mark.gate
 def test_the_canary_rejects_a_bad_release_after_a_few_requests(
     response: Response, limit: int, period: int
 ) -> None:
@@ -132,6 +133,7 @@ def test_the_canary_rejects_a_bad_release_after_a_few_requests(
 
 
 @pytest.mark.parametrize(("response", "rate"), [(FAILED, 0.2), (HANGS, 0.5)])
+@pytest.mark.gate
 def test_the_canary_rejects_a_partly_broken_release(response: Response, rate: float) -> None:
     def behave(_: float, is_new: bool, chance: random.Random) -> Response:
         return response if is_new and chance.random() < rate else OK
@@ -146,6 +148,7 @@ def test_a_canary_without_old_pods_is_judged_against_the_baseline(response: Resp
 
 
 @pytest.mark.parametrize(("response", "rate"), [(FAILED, 1), (FAILED, 0.3), (HANGS, 1), (SLOW, 1)])
+@pytest.mark.gate
 def test_a_migration_that_breaks_old_and_new_pods_is_rejected(
     response: Response, rate: float
 ) -> None:
@@ -159,6 +162,7 @@ def test_a_migration_that_breaks_old_and_new_pods_is_rejected(
     ("per_second", "behave"),
     [(0.05, lambda *_: OK), (3, lambda _, is_new, chance: noisy(chance) if is_new else FAILED)],
 )
+@pytest.mark.gate
 def test_neither_a_quiet_service_nor_a_fix_waits_for_the_canary(
     per_second: float, behave: Behaviour
 ) -> None:

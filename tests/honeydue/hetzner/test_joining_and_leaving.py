@@ -216,6 +216,7 @@ def test_a_late_first_node_bootstraps_only_if_nothing_suggests_a_cluster(
     assert join_cluster.cluster_exists(sample.settings(nodes(5)).cluster, project())
 
 
+@pytest.mark.gate
 def test_a_resumed_first_run_also_waits_for_its_old_servers(
     fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -275,6 +276,7 @@ def wait(fake_cluster: FakeCluster) -> None:
     )
 
 
+@pytest.mark.gate
 def test_up_waits_for_new_servers_and_for_no_others(
     fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -104,6 +104,7 @@ def test_registry_credentials_have_the_form_of_docker_auth_config() -> None:
     assert Credentials.read(READER.docker_config) == READER
 
 
+@pytest.mark.gate
 def test_uncommitted_changes_are_not_in_the_image(workspace: Workspace) -> None:
     before = workspace.images()
     (workspace.app / ".env").write_text("PASSWORD=canary")
@@ -141,6 +142,7 @@ def test_the_context_is_the_commit_byte_for_byte(workspace: Workspace, tmp_path:
     assert (part / "start").exists(), "a folder of a repository is built by itself"
 
 
+@pytest.mark.gate
 def test_a_partial_clone_fetches_the_files_of_an_older_commit(
     workspace: Workspace, tmp_path: Path
 ) -> None:
@@ -153,6 +155,7 @@ def test_a_partial_clone_fetches_the_files_of_an_older_commit(
     ).read_text() == "older"
 
 
+@pytest.mark.gate
 def test_a_submodule_is_not_left_out_silently(workspace: Workspace) -> None:
     (workspace.app / "theme").mkdir()
     workspace.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
@@ -161,6 +164,7 @@ def test_a_submodule_is_not_left_out_silently(workspace: Workspace) -> None:
     assert "because they are submodules: theme" in done.stderr
 
 
+@pytest.mark.gate
 def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(workspace: Workspace) -> None:
     before = workspace.images(workspace.commit("a film"))
     oid = hashlib.sha256(b"a film").hexdigest()
@@ -176,6 +180,7 @@ def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(workspace: Wor
     assert workspace.images(commit) == before
 
 
+@pytest.mark.gate
 def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
     workspace: Workspace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -194,6 +199,7 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
         ("trivy", 3, "CVE-2026-12345", "honeydue/trivyignore.yaml"),
     ],
 )
+@pytest.mark.gate
 def test_failed_build_suggests_a_fix_and_the_next_run_completes_it(
     workspace: Workspace, program: str, code: int, output: str, named: str
 ) -> None:
@@ -235,6 +241,7 @@ def test_a_failed_step_is_identified_whatever_it_prints(workspace: Workspace, ou
         ("trivy", "not a git repository"),
     ],
 )
+@pytest.mark.gate
 def test_another_tools_output_is_not_blamed_on_a_setting(
     workspace: Workspace, program: str, output: str
 ) -> None:
@@ -257,6 +264,7 @@ def test_an_unreachable_registry_does_not_trigger_a_build(workspace: Workspace) 
     assert workspace.calls == []
 
 
+@pytest.mark.gate
 def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(workspace: Workspace) -> None:
     workspace.arguments = {"NEXT_PUBLIC_API_URL": "https://api-staging.test"}
     (workspace.app / ".gitignore").write_text(".env*")
@@ -273,6 +281,7 @@ def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(workspace: Wor
     assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in workspace.calls[-4]
 
 
+@pytest.mark.gate
 def test_an_unused_argument_is_rejected_only_if_the_service_specifies_it(
     workspace: Workspace,
 ) -> None:
@@ -285,6 +294,7 @@ def test_an_unused_argument_is_rejected_only_if_the_service_specifies_it(
     assert not [call for call in workspace.calls if "--output" in call]
 
 
+@pytest.mark.gate
 def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspace) -> None:
     cache = workspace.folder / "cache-is-locked"  # The real trivy also locks its cache.
     (workspace.folder / "bin/trivy").write_text(
@@ -298,6 +308,7 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
 
 
 @pytest.mark.parametrize(("has_a_fix", "command"), [(False, "deploy"), (True, "rebuild")])
+@pytest.mark.gate
 def test_a_finding_is_a_warning_without_a_fix_and_in_a_rebuild(
     workspace: Workspace, has_a_fix: bool, command: str
 ) -> None:

@@ -22,6 +22,7 @@ from tests.support.fake_production import FakeProduction
 from tests.support.minimal_stack import Production, hold_lock, skip_preflight
 
 
+@pytest.mark.gate
 def test_held_lock_stops_every_change(production: Production) -> None:
     hold_lock(production)
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
@@ -110,6 +111,7 @@ def test_yes_breaks_no_lock_of_another_machine(
     assert not holder.killed
 
 
+@pytest.mark.gate
 def test_break_lock_removes_the_existing_locks(production: Production) -> None:
     hold_lock(production)
     holder = {

@@ -85,6 +85,7 @@ def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
     s3.stop()
 
 
+@pytest.mark.gate
 def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
     backup, verify = "the database's backup: late", "the database's restore test: late"
     assert bucket.findings(days=0.1) == {}, "nothing can have been saved yet"

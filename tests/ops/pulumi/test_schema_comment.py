@@ -15,6 +15,7 @@ from tests.support.stack_schema import errors
 
 
 @pytest.mark.parametrize("source", ["Pulumi.prod.yaml", "examples/Pulumi.trial.yaml"])
+@pytest.mark.gate
 def test_comment_survives_pulumi(source: str, programs: Path, tmp_path: Path) -> None:
     shutil.copy(REPOSITORY / "Pulumi.yaml", tmp_path)
     file = Path(shutil.copy(REPOSITORY / source, tmp_path))

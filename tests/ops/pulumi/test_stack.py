@@ -84,6 +84,7 @@ def test_a_file_without_settings_is_refused(tmp_path: Path, content: bytes) -> N
         Stack("prod", tmp_path).settings.written()
 
 
+@pytest.mark.gate
 def test_pulumi_errors_include_a_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +160,7 @@ def test_the_program_shares_its_exports_with_the_command(production: Production)
 
 
 @pytest.mark.usefixtures("production")
+@pytest.mark.gate
 def test_stack_is_chosen_by_option_then_environment_then_selection(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -213,6 +215,7 @@ def test_the_decrypted_settings_have_nothing_that_the_program_would_not_record(
 
 
 @pytest.mark.parametrize("name", ["organization/test", "organization/honeydue/test"])
+@pytest.mark.gate
 def test_a_stack_name_may_include_the_organization(production: Production, name: str) -> None:
     stack = Stack.open(name)
     assert (stack.name, stack.settings.cluster_name) == ("test", "honeydue-test")
@@ -243,6 +246,7 @@ esac
     assert "--stack acme/honeydue/prod " in (tmp_path / "pulumi.arguments").read_text()
 
 
+@pytest.mark.gate
 def test_a_secret_from_a_file_is_stored_byte_for_byte(
     production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -31,6 +31,13 @@ ORDER: Final = [
     *("room for worker", "workloads-worker", "worker is ready"),
     *("smoke test", "observation", "revision-finished", "retirement", "pruning"),
 ]
+LATER_STEPS: Final = (
+    "canary of api",
+    "api is ready",
+    "worker is ready",
+    "smoke test",
+    "observation",
+)
 
 
 def history_of(recording: Recording) -> History:
@@ -85,11 +92,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     [
         "backup",
         "api-pre-deploy",
-        "canary of api",
-        "api is ready",
-        "worker is ready",
-        "smoke test",
-        "observation",
+        *(pytest.param(step, marks=pytest.mark.gate) for step in LATER_STEPS),
     ],
 )
 def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
@@ -110,6 +113,7 @@ def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     assert not {"workloads-api", "workloads-worker"} & {*steps.done}
 
 
+@pytest.mark.gate
 def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPatch) -> None:
     history = history_of(release(monkeypatch, Steps(), "workloads-worker"))
     assert [revision.status for revision in history.revisions] == ["deployed", "failed"]
@@ -127,6 +131,7 @@ def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPat
         with_service("api", hosts=["www", "api"]),
     ],
 )
+@pytest.mark.gate
 def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Change) -> None:
     before = run(EVERYTHING)
     changed = {
@@ -138,6 +143,7 @@ def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Ch
     assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
 
 
+@pytest.mark.gate
 def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_0(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -154,6 +160,7 @@ def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_
         release(monkeypatch, StillFailing())
 
 
+@pytest.mark.gate
 def test_a_password_comes_before_its_route_which_keeps_its_name() -> None:
     guarded = run(with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))

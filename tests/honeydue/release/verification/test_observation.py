@@ -196,6 +196,7 @@ FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
     stored=st.none() | st.builds(Counts, st.integers(0, 100), st.just(100)),
     migrates=st.booleans(),
 )
+@pytest.mark.gate
 def test_invariant_11_no_deploy_passes_while_most_requests_fail(
     start: Start, world: World, stored: Counts | None, migrates: bool
 ) -> None:
