@@ -64,10 +64,10 @@ test: $(STAMP) ## run the fast tests
 	@$(BIN)/python -m rehearsal.tools
 	@$(PYTEST) -m "not (gate or long)"
 
-test-gate: $(STAMP) ## run all other tests (SWEEP=7: only the sampled ones, with that seed and more cases)
+test-gate: $(STAMP) ## run the slow tests (SWEEP=7: the sampled ones, with that seed; ALL=1: the long ones too)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools all
-	@$(PYTEST) -m $(if $(SWEEP),sampled,$(if $(ALL),long,gate))
+	@$(PYTEST) -m $(if $(SWEEP),sampled,$(if $(ALL),"gate or long",gate))
 
 bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (about an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
