@@ -22,7 +22,6 @@ def container(name: str, *changes: sample.Change) -> dict[str, Any]:
     return dict(pod(workloads(*changes)[name])["containers"][0])
 
 
-@pytest.mark.gate
 def test_a_migration_has_a_template_that_never_runs_by_itself() -> None:
     spec = declared(GROWN).named("workloads-api-pre-deploy").inputs["spec"]
     assert spec["suspend"]

@@ -17,3 +17,10 @@ def test_only_one_pod_at_a_time_can_write_to_the_backups() -> None:
         if pod["priorityClassName"] in scope["values"]:
             limited.add(job.name)
     assert limited == {"database-backup", "database-verify"}
+
+
+def test_backups_are_taken_and_verified_on_schedule_but_never_restored() -> None:
+    jobs = {job.name: job.inputs["spec"]["suspend"] for job in declared().all("CronJob")}
+    assert not jobs["database-backup"]
+    assert not jobs["database-verify"]
+    assert jobs["database-restore"]

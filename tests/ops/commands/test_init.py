@@ -148,6 +148,18 @@ def test_a_weak_passphrase_is_refused_for_a_new_stack(
         passphrase.for_a_new_stack()
 
 
+def test_init_creates_no_stack_with_a_weak_passphrase(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prod.file.write_text("config: {}\n")
+    monkeypatch.setenv(passphrase.VALUE, "correct-horse")
+
+    assert prod.ops("init") == 1
+
+    assert "is weak" in prod.output
+    assert not [line for line in prod.pulumi.command_lines if "stack init" in line]
+
+
 def test_the_hetzner_token_must_be_valid_and_have_write_access(
     hetzner: FakeHetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -50,6 +50,21 @@ def test_the_state_is_updated_although_the_heartbeat_gets_other_hosts(prod: Fake
     assert prod.pulumi.updates
 
 
+def test_the_settings_start_no_worker_while_tasks_are_copied(
+    prod: FakeProduction, moved: TwoClusters
+) -> None:
+    """After a kill, `pulumi up` would start the worker while a task is in both queues."""
+    recorded: set[str] = set()
+
+    def note_the_setting() -> None:
+        if not moved.working:
+            recorded.add(prod.setting("honeydue:move.worker"))
+
+    moved.observe = note_the_setting
+    assert prod.ops("move --back --yes") == 0
+    assert recorded == {"none"}
+
+
 def test_a_repeated_move_does_not_restore_sessions_that_have_ended(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:
@@ -91,6 +106,11 @@ def refusal(clusters: TwoClusters, kubeconfig: str = "", **options: Any) -> OpsE
         clusters.move(kubeconfig, **options)
     assert (clusters.serving, clusters.working) == before
     return refused.value
+
+
+def test_users_are_not_moved_to_a_cluster_that_lacks_a_password(clusters: TwoClusters) -> None:
+    clusters.old.statuses[ADMIN] = 401
+    assert "200 instead of 401" in refusal(clusters).what
 
 
 def test_a_move_needs_an_old_cluster_that_is_not_the_new_one(clusters: TwoClusters) -> None:

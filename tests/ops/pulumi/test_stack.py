@@ -173,6 +173,16 @@ def test_stack_is_chosen_by_option_then_environment_then_selection(
     assert Stack.open("named").name == "named"
 
 
+def test_the_stack_option_overrides_the_environment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise `ops rebuild --new-keys --yes --stack staging` could erase production."""
+    monkeypatch.setenv("PULUMI_STACK", "prod")
+    named, implied = Stack.open("staging", tmp_path), Stack.open(None, tmp_path)
+    assert (named.name, named.named) == ("staging", True)
+    assert (implied.name, implied.named) == ("prod", False)
+
+
 def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,6 +35,7 @@ from honeydue.release.history.history import KEPT, History
 from honeydue.release.history.store import read_history
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run import run
+from honeydue.release.verification import observation
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
 from tests.support import sample
@@ -203,6 +204,15 @@ def test_a_targeted_run_cleans_up_nothing(production: Production) -> None:
     assert production.up(new_setting()) == set()
 
 
+def test_a_targeted_deploy_that_may_be_partly_live_is_recorded_as_failed(
+    production: Production,
+) -> None:
+    production.skipped = "worker"
+    production.up(new_setting())
+    stored = production.applied["revision-finished"].inputs["input"]["revisions"]
+    assert json.loads(stored[-1])["status"] == "failed"
+
+
 def test_a_run_that_is_targeted_from_the_start_reverts_no_drift(production: Production) -> None:
     production.add(Service, "api", {"type": "ClusterIP"})["spec"]["type"] = "NodePort"
     production.skipped = "revision-started"
@@ -255,6 +265,19 @@ def test_nothing_is_rolled_out_or_cleaned_up_after_a_failed_job(
     credentials = {"database-login-backup", "database-bucket-backup"}
     assert production.cluster.changed_since(before) == jobs | credentials
     assert "worker" not in production.applied
+    stored = production.applied["revision-finished"].inputs["input"]["revisions"]
+    assert json.loads(stored[-1])["status"] == "failed"
+
+
+def test_a_release_that_fails_its_observation_is_not_deployed_and_cleans_up_nothing(
+    production: Production, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    production.cluster.own_the_clock(monkeypatch, observation)
+    for name in ("api", "admin"):  # A migration affects them. No Traefik logs their requests.
+        production.add(Deployment, name, {"replicas": 1, "strategy": {"type": "RollingUpdate"}})
+    with pytest.raises(OpsError, match="could not be verified"):
+        production.up(after({}).plan(edited(FIRST, {"release": "bbbbbbb", "verifySeconds": 1})))
+    assert UNUSED in production.cluster.names(Secret)
     stored = production.applied["revision-finished"].inputs["input"]["revisions"]
     assert json.loads(stored[-1])["status"] == "failed"
 
