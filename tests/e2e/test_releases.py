@@ -152,12 +152,12 @@ def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> N
     text = output_of(operator, *DEPLOY, "--no-backup", code=3)
     assert "| panic: this commit crashes" in text
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
-    assert operator.settings()["honeydue:release"] == good
+    assert operator.revisions()[-1]["commit"] == good
 
 
 def test_an_interrupted_deploy_prints_how_to_undo_it(operator: Operator) -> None:
     pods = templates(operator)
-    discard_commits_after(operator, operator.settings()["honeydue:release"])
+    discard_commits_after(operator, operator.revisions()[0]["commit"])
     operator.behave("api", "never-ready")
     with operator.terminal(*DEPLOY, "--no-backup") as terminal:
         terminal.wait_for("Readiness probe failed")
