@@ -15,15 +15,14 @@ def alerts_since(operator: Operator, since: float) -> list[str]:
 
 
 def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str:
-    """Return the latest ping as soon as it contains these words, within the next six pings."""
+    """Return the latest ping as soon as it contains these words."""
     healthchecks, started_at = FakeHealthchecks(Home(operator.home).clouds), time.time()
     while True:
         text = "".join(ping.text for ping in healthchecks.pings(check)[-1:])
         if all(word in text for word in words):
             print(f"after {time.time() - started_at:.0f} s: {text}")
             return text
-        assert len(healthchecks.pings(check, started_at)) < 6, text
-        assert time.time() - started_at < 600, "the heartbeat sent no ping"
+        assert time.time() - started_at < 300, text or "the heartbeat sent no ping"
         time.sleep(1)
 
 

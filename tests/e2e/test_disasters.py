@@ -183,7 +183,7 @@ def test_a_lost_server_raises_an_alert_whose_fix_restores_the_deployed_release(
     shutil.rmtree(repository)
 
     alert = wait_for_ping(operator, f"{NODES[0]}: down", "ops rebuild")
-    paste(operator, "ops .*", re.findall("fix: (.*)", alert)[0])
+    paste(operator, "ops .*", re.findall("fix: (.*rebuild.*)", alert)[0])
     assert operator.new_since(before) == {NODES[0]}
     assert (templates(operator), (repository / commit).exists()) == (pods, True)
     assert_fully_serving(operator, user)

@@ -136,6 +136,7 @@ def test_the_canary_rejects_a_release_that_fails_behind_its_health_check(
 ) -> None:
     pods = templates(operator)
     set_commit(operator, "api", "answers-500")
+    operator.must(*SET, "honeydue:verifySeconds", "5")  # One second may pass without a request.
     with user.requesting(["/api/tasks/?token=in-the-query"], per_second=3) as statuses:
         text = fails(operator, HONEYDUE_NO_BACKUP="1")
     assert "GET /api/tasks/" in text
