@@ -7,7 +7,7 @@ STAMP   := $(VENV)/.set-up
 # --no-deps: the lock files are complete, and older pip versions would resolve `httpx2[http2]` again
 # and find no checksum for it.
 PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps
-PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadgroup --no-loadscope-reorder
+PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
 
 # pip skips bytecode compilation, as most modules are never imported, so Python must cache its own.
 unexport PYTHONDONTWRITEBYTECODE

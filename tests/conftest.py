@@ -9,10 +9,11 @@ import signal
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain
-from typing import Final
+from typing import Any, Final
 from unittest import mock
 
 import pytest
+from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import suggest
 from honeydue.clients.pulumi.internals import hide_abandoned_program
@@ -28,17 +29,27 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
 
-_SHARED_FIXTURES: Final = ("kubeconfig", "forge")
-"""The fixtures that start servers for several files. One worker gets all tests of each."""
+_WITH_SHARED_CLUSTER: Final = (
+    "test_drift.py",
+    "test_metrics_and_logs.py",
+    "test_objects.py",
+    "test_old_workloads.py",
+    "test_plugins.py",
+    "test_singleton_strategy.py",
+)
+"""The files that use the fixture `kubeconfig`. One worker gets them all, so that it boots once."""
+_SHARED_CLUSTER: Final = "the shared cluster"
 _OTHERS: Final = "*"
 _ORDER: Final = (
-    "test_containers",  # Real containers leave no room for a second rehearsal.
+    "tests/e2e/test_containers.py",  # Real containers leave no room for a second rehearsal.
     _OTHERS,
-    "test_disasters",
-    "test_releases",
-    "test_moving_in",
-    "test_mac_container",
-    *_SHARED_FIXTURES,  # Their servers run until the worker exits.
+    "tests/e2e/test_disasters.py",
+    "tests/e2e/test_releases.py",
+    "tests/e2e/test_moving_in.py",
+    "tests/e2e/test_mac_container.py",
+    # The servers of these two run until their worker exits.
+    _SHARED_CLUSTER,
+    "tests/honeydue/images/test_real_build.py",
 )
 """The order in which the two workers take the tests, so that both finish at about the same time."""
 
@@ -94,24 +105,33 @@ def _close_event_loops() -> Iterator[None]:
             loop.close()
 
 
-@pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Keep the tests of one file, and those that share a server, on one worker."""
-    for item in items:
-        item.add_marker(pytest.mark.xdist_group(_group(item)))
     items.sort(key=_position)
 
 
-def _group(item: pytest.Item) -> str:
-    for fixture in _SHARED_FIXTURES:
-        if fixture in getattr(item, "fixturenames", ()):
-            return fixture
-    return item.path.stem
-
-
 def _position(item: pytest.Item) -> int:
-    group = _group(item)
+    group = _group(item.nodeid)
     return _ORDER.index(group if group in _ORDER else _OTHERS)
+
+
+def _group(nodeid: str) -> str:
+    file = nodeid.partition("::")[0]
+    return _SHARED_CLUSTER if file.endswith(_WITH_SHARED_CLUSTER) else file
+
+
+class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
+    """Distribute whole groups between the workers.
+
+    xdist 3.8's own `--dist=loadgroup` silently ignores the groups under pytest 9.2.
+    """
+
+    def _split_scope(self, nodeid: str) -> str:
+        return _group(nodeid)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Sharing:
+    return Sharing(config, log)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
