@@ -175,8 +175,8 @@ def test_a_route_is_deleted_early_only_if_cloudflare_no_longer_needs_it(
         "both-hosts": [current, removed],
     }
     for title, rules in routes.items():
-        routes: dict[str, Any] = {f"{title}-http": {}, f"{title}-https": {"tls": [{}]}}
-        for name, tls in routes.items():
+        variants: dict[str, Any] = {f"{title}-http": {}, f"{title}-https": {"tls": [{}]}}
+        for name, tls in variants.items():
             outputs = {"metadata": {"name": name}, "spec": {"rules": rules, **tls}}
             state.append(entry("kubernetes:networking.k8s.io/v1:Ingress", name, **outputs))
     declared = {("Ingress", "declared-http"), ("Ingress", "declared-https")}

@@ -205,13 +205,14 @@ def test_a_canary_with_the_errors_of_the_old_pod_is_promoted(simulate: Simulate)
 def test_smoke_test_paths_protect_a_production_without_traffic(
     simulate: Simulate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    cluster = simulate(replicas=1)
+
     def respond(_: object, request: httpx.Request) -> httpx.Response:
         return httpx.Response(cluster.serve(request.url.path))
 
     def without_a_thread(target: Callable[..., None], args: Any, **_: bool) -> SimpleNamespace:
         return SimpleNamespace(start=lambda: target(*args))
 
-    cluster = simulate(replicas=1)
     monkeypatch.setenv("HONEYDUE_EDGE", "192.0.2.1:443")  # No name is looked up.
     monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond)
     monkeypatch.setattr(canary_probe, "Thread", without_a_thread)
