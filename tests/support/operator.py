@@ -106,7 +106,8 @@ class Operator:
             key: value
             for key, value in os.environ.items()
             if not key.startswith(("PULUMI_", "HCLOUD_", "CLOUDFLARE_", "KUBECONFIG"))
-            and key not in ("MAKEFLAGS", "IMAGES", "STACK")  # The tests' own make exports these.
+            # The tests' own make exports these.
+            and key not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS", "IMAGES", "STACK")
         }
         own = {"HONEYDUE_REHEARSAL_HOME": str(self.home), "PYTHONWARNINGS": ""}
         return kept | own
