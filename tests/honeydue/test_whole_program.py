@@ -220,8 +220,12 @@ def test_a_failed_run_leaves_no_task_for_a_later_test(monkeypatch: pytest.Monkey
             raise ZeroDivisionError
         return vendor(resource)
 
+    def pending_tasks() -> set[asyncio.Task[Any]]:
+        gc.unfreeze()  # The program freezes the objects that exist when it starts.
+        return {item for item in gc.get_objects() if type(item) is asyncio.Task and not item.done()}
+
+    earlier = pending_tasks()  # Tests with the real engine leave those of its gRPC servers.
     with pytest.raises(ZeroDivisionError):
         rerun(monkeypatch, outputs=fail_at_the_network)
-    tasks = [one for one in gc.get_objects() if type(one) is asyncio.Task]
-    assert [task for task in tasks if not task.done()] == []
+    assert pending_tasks() - earlier == set()
     gc.collect()  # A coroutine that was never awaited warns now, which fails this test.
