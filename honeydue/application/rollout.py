@@ -16,8 +16,7 @@ from lightkube.models.apps_v1 import DeploymentStatus
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import suggest
-from honeydue.clients.kubernetes.client import NAME, NAMESPACE, name_in
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, name_in, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import (
@@ -240,7 +239,7 @@ def wait(
         progress.setdefault(_counts(live), time.monotonic())
         check()
         with suppress(UnreachableError):
-            new_pods.check(live)
+            new_pods.check(live, report)
         if time.monotonic() - max(progress.values()) > timeout:
             raise new_pods.error(f"its rollout has made no progress for {timeout} seconds")
         report(f"{name}: new pods: {new_pods.ready} of {spec.replicas} ready{new_pods.symptom}")
@@ -278,14 +277,14 @@ class _NewPods:
         problem = f", {self._problem.symptom}: {self._problem.cause}" if self._problem else ""
         return f"{problem}; {self._probe}" if self._probe else problem
 
-    def check(self, deployment: Deployment) -> None:
+    def check(self, deployment: Deployment, report: Report) -> None:
         """Diagnose the new pods every few seconds. Raises OpsError on a permanent failure."""
         now = time.monotonic()
         if now - self._checked_at < DIAGNOSIS_SECONDS:
             return
         self._checked_at = now
         if is_singleton(deployment):
-            require_no_singleton_on_lost_node(self._cluster, self._name)
+            _unblock_singleton(self._cluster, self._name, report)
         objects = self._read(deployment)
         self.ready = sum(is_true(pod, "Ready") for pod in objects.pods)
         self._probe = probe_failure(self._cluster, objects.pods)
@@ -327,25 +326,46 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     return OpsError("\n  ".join(lines), problem.fix)
 
 
-def require_no_singleton_on_lost_node(cluster: Cluster, *names: str) -> None:
-    """Raise OpsError if a singleton service still has a pod on a node that is not Ready.
+def require_replaceable(cluster: Cluster, *names: str) -> list[Pod]:
+    """Return the pods that these services, if they are singletons, have on NotReady nodes.
 
-    A singleton never runs two pods at once, so its new pod starts only after the old one has
-    terminated. An unreachable node never confirms the termination.
+    A singleton's new pod starts only once its old ones are gone, and such a node never confirms
+    that. Raises PlatformError if a `patch` of a pod's tolerations forbids replacing it there.
     """
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
-    for name in names if lost else ():
-        if (deployment := cluster.find(Deployment, name)) and is_singleton(deployment):
-            _require_no_pod_on(cluster, name, lost)
-
-
-def _require_no_pod_on(cluster: Cluster, name: str, lost: set[str]) -> None:
-    for pod in cluster.all(Pod, labels={NAME: name}):
-        if (node := node_of(pod)) in lost:
+    if not lost:
+        return []
+    stranded: list[Pod] = []
+    for name in names:
+        deployment = cluster.find(Deployment, name)
+        if deployment and is_singleton(deployment):
+            pods = cluster.all(Pod, labels={NAME: name})
+            stranded += [pod for pod in pods if node_of(pod) in lost]
+    for pod in stranded:
+        if not _leaves_a_dead_node(pod):
             raise PlatformError(
-                f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
-                f"{suggest.ops('status')}\n"
-                "       To unblock it now (only if that server is powered off or deleted, "
-                f"or else {name} will run twice): "
+                f"{node_of(pod)} is not Ready and still has a pod of {label(pod)}, "
+                "which blocks its rollout",
+                f"power that server off, so that {label(pod)} cannot run twice, then: "
                 f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",
             )
+    return stranded
+
+
+def _leaves_a_dead_node(pod: Pod) -> bool:
+    return any(
+        toleration.key == "node.kubernetes.io/unreachable"
+        and toleration.tolerationSeconds is not None
+        for toleration in filled(pod.spec).tolerations or ()
+    )
+
+
+def _unblock_singleton(cluster: Cluster, name: str, report: Report) -> None:
+    """Force-delete a singleton's pods on dead nodes, so that its new pod can start.
+
+    This adds no second copy: Kubernetes replaces such a pod within seconds, except in a rollout.
+    """
+    for pod in require_replaceable(cluster, name):
+        report(f"{name}: deleting its old pod on {node_of(pod)}, which is not Ready")
+        options = {"gracePeriodSeconds": 0}
+        cluster.request("DELETE", path(Pod, name_of(pod)), options, also_ok=(404,))

@@ -56,7 +56,7 @@ def _require_restartable(cluster: Cluster, service: str) -> None:
     if specs[service].paused:
         what = f"{service} cannot be restarted, because its rollout is paused"
         raise OpsError(what, suggest.ops("status"))
-    rollout.require_no_singleton_on_lost_node(cluster, service)
+    rollout.require_replaceable(cluster, service)
 
 
 def _start_rollout(cluster: Cluster, service: str) -> None:

@@ -55,7 +55,7 @@ class Steps:
         for name, replacement in replacements.items():
             monkeypatch.setattr(f"honeydue.{name}", replacement)
         for name in (
-            "application.rollout.require_no_singleton_on_lost_node",
+            "application.rollout.require_replaceable",
             "clients.kubernetes.jobs.wait_for_pre_deploy",
             "release.verification.canary.abort",
             "release.verification.observation.Verification._template",

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
 import pulumi
 from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.kubernetes.objects import filled, name_of
+from honeydue.clients.kubernetes.objects import filled, is_true, name_of
 from honeydue.clients.pulumi import state
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
@@ -31,6 +32,7 @@ class Inspection:
     unavailable: Collection[str] = ()
     """The Deployments without an available pod."""
     generations: revert.Generations = field(default_factory=dict)
+    node_readiness: Mapping[str, bool] | None = None
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
@@ -43,7 +45,9 @@ class Inspection:
         generations = revert.generations(workloads)
         deployments = [one for one in workloads if isinstance(one, Deployment)]
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
-        return Inspection(detection.compare(cluster, resources, expected), down, generations)
+        readiness = {name_of(node): is_true(node, "Ready") for node in cluster.all(Node)}
+        drifts = detection.compare(cluster, resources, expected)
+        return Inspection(drifts, down, generations, readiness)
 
 
 _known: Final[list[Inspection]] = []

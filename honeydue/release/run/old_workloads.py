@@ -94,7 +94,7 @@ def stop_predecessors(
             _suspend(cluster, name)
         else:
             _stop_deployment(cluster, name, report)
-            rollout.require_no_singleton_on_lost_node(cluster, name)
+            rollout.require_replaceable(cluster, name)
     own = cluster.find(CronJob, service.name) if service.schedule else None
     if own and (filled(own.spec).schedule != service.schedule or filled(own.spec).suspend):
         # Otherwise Kubernetes would immediately start a Job for the last missed schedule.

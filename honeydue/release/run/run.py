@@ -41,7 +41,7 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.run import old_workloads, pruning
 from honeydue.release.run.announcement import announce
 from honeydue.release.run.background import Background
-from honeydue.release.run.inspection import inspect_cluster, require_no_drift
+from honeydue.release.run.inspection import connect, inspect_cluster, require_no_drift
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.resources import Resources
 from honeydue.release.verification import smoke_test
@@ -83,11 +83,19 @@ class ReleaseRun:
         self._rollouts: dict[str, list[str]] = {}
 
         announce(plan)
+        has_dead_nodes = self.node_readiness and not all(self.node_readiness.values())
+        if has_dead_nodes and not plan.target and (cluster := connect()):
+            rollout.require_replaceable(cluster, *plan.restarts)
         failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
         self._failing_before = plan.failing_before(failing)
         self._resources = Resources(plan)
         self._recorder = Recorder(plan, failing)
         self._steps = Background(self._record_failure)
+
+    @property
+    def node_readiness(self) -> Mapping[str, bool] | None:
+        """Whether each node was Ready when this run began. None if that is unknown."""
+        return self._inspection.node_readiness
 
     def _failing_urls(self) -> list[str]:
         """Return the URLs that are already failing.
@@ -145,8 +153,6 @@ class ReleaseRun:
 
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
-        if plan.changes_the_release and not plan.target:
-            rollout.require_no_singleton_on_lost_node(self._cluster, *plan.restarts)
         if not self._inspection.is_complete:
             require_no_drift(self._cluster, self._expected)
         revert.require_unchanged(self._cluster, self._inspection.generations)
