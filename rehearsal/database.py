@@ -88,6 +88,11 @@ class Postgres:
         if name not in self.query("SELECT datname FROM pg_database", database="postgres").split():
             self.admin(f"CREATE DATABASE {name} OWNER {NAME}")
 
+    def create_sample_table(self) -> None:
+        """Give the application's database a table, because an empty one gets no backup."""
+        self.create_database(NAME)
+        self.query("CREATE TABLE IF NOT EXISTS sample AS SELECT 'Clean the gutters' AS task")
+
     def _wait_until_ready(self, process: Supervised) -> None:
         limit = time.monotonic() + START_SECONDS
         variables = {**self.address, "PATH": self._path}

@@ -86,6 +86,7 @@ def serve(home: Home) -> None:
         server = running.enter_context(
             database.Postgres(home.root / "database", tls=(at.database, routing.pair))
         )
+        server.create_sample_table()
         _declare_old(hetzner, old, server)
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)

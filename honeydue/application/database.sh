@@ -1,7 +1,7 @@
 #!/bin/sh
 # The steps of the database backup jobs. Each step runs in its own container, in $HOME:
 #
-#   dump      dumps PostgreSQL to the file `database`
+#   dump      dumps PostgreSQL to the file `database`, or writes `empty` if it has no tables
 #   store     uploads `database` to the bucket, tagged with $PURPOSE, and prunes old backups
 #   fetch     downloads `database`, and `rows`: the row counts from the last restore test
 #   test      restores `database` into a temporary PostgreSQL, and compares its row counts with `rows`
@@ -181,6 +181,12 @@ case $1 in
     refuse_a_pooler
     query --command="SELECT format('RowLevelSecurity: %s hides rows from the role %s', oid::regclass, current_user)
       FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'
+    # The backup of an empty database would become the latest one. A deploy has nothing to damage.
+    tables=$(query --command='SELECT count(*) FROM pg_stat_user_tables')
+    if [ "$tables" = 0 ]; then
+      echo "NoTables: $PGDATABASE has no tables, so no backup is stored" | tee empty
+      case ${PURPOSE-} in before*) exit 0 ;; *) exit 1 ;; esac
+    fi
     query --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
     # The dump is uncompressed, so that restic can deduplicate it.
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
@@ -201,6 +207,7 @@ case $1 in
     wait $! || { uniq lock-conflicts; exit 1; }
     ;;
   store)
+    if [ -e empty ]; then exit 0; fi
     # Exit code 10 means that there is no repository yet. The next command reports any other error.
     restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)

@@ -61,7 +61,7 @@ def run(cluster: Cluster, settings: Settings, action: str, report: Report, **var
 def back_up(cluster: Cluster, settings: Settings, purpose: str, report: Report) -> str:
     """Run a backup Job and return the ID of its restic snapshot. Raises OpsError.
 
-    The ID is read from the Job's log. Return "" if the backup succeeded but no ID was found.
+    The ID is read from the Job's log. Return "" if it has none, as for a database without tables.
     """
     found = re.search(r"\bid=(\w+)", run(cluster, settings, "backup", report, PURPOSE=purpose))
     return found[1] if found else ""
@@ -136,6 +136,7 @@ def _fix_for(log: str) -> str:
     wait_longer = suggest.pulumi("config set --path honeydue:database.backups.lockSeconds 600")
     fixes = {
         "password authentication failed": "correct the database password in the stack config",
+        "NoTables": f"check the database's name. If its data is lost, restore a backup: {BOOK}",
         "PooledConnection": f"set honeydue:database.directHost: {BOOK}#set-it-up",
         "RowLevelSecurity": (
             "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS. Either also "

@@ -165,11 +165,12 @@ class Plan:
         """True if this deploy starts new code that could migrate the database when it starts.
 
         This is assumed of any service that gets a new image and has secrets, because the secrets
-        may include database credentials.
+        may include database credentials. Without a history, all code is new, because the database
+        may be older than the state.
         """
-        current = self.history.current
-        return current is not None and any(
-            self.release.images[name] != current.images.get(name)
+        running = self.history.current.images if self.history.current else {}
+        return any(
+            self.release.images[name] != running.get(name)
             for name, service in self.settings.services.items()
             if self.settings.secret_values_of(service)
         )

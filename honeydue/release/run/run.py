@@ -84,7 +84,7 @@ class ReleaseRun:
 
         announce(plan)
         has_dead_nodes = self.node_readiness and not all(self.node_readiness.values())
-        if has_dead_nodes and not plan.target and (cluster := connect()):
+        if has_dead_nodes and plan.operation.action == "deploy" and (cluster := connect()):
             rollout.require_replaceable(cluster, *plan.restarts)
         failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
         self._failing_before = plan.failing_before(failing)
@@ -215,13 +215,13 @@ class ReleaseRun:
         try:
             return database_runs.back_up(self._cluster, plan.settings, purpose, report)
         except OpsError as error:
+            assert isinstance(plan.operation, operation.Deploy)  # A restore takes no backup.
+            command = plan.operation.command or suggest.pulumi("up")
             raise PlatformError(
                 f"no service was changed, because the backup failed: {error.what}",
                 f"{error.fix or suggest.ops('status')}\n"
                 "       The backup lets you restore data that this release damages. "
-                "Without a backup: "
-                f"{operation.NO_BACKUP}=1 {suggest.pulumi('up')}; "
-                f"or: {suggest.ops('deploy --no-backup')}",
+                f"Without a backup: {operation.NO_BACKUP}=1 {command}",
             ) from None
 
     # Migration

@@ -19,6 +19,7 @@ call="${0##*/} $*"
 echo "$call" | head -n 1 >> "$HOME/calls"
 case $call in
   $FAILING) exit "$CODE" ;;
+  "psql "*pg_stat_user_tables) echo "${TABLES-1}" ;;
   "psql "*--command=*) ;;
   "psql "*) cat > /dev/null ;;
   "pg_restore --list "*) echo "; Archive created at 02:30" ;;
@@ -36,6 +37,7 @@ def step(
     (home / "tool").write_text(TOOL)
     (home / "tool").chmod(0o755)
     for tool in ("restic", "psql", "pg_dump", "pg_restore", "createdb", "dropdb"):
+        (home / tool).unlink(missing_ok=True)
         (home / tool).symlink_to("tool")
     for file in ("database", "size"):
         (home / file).touch()
@@ -61,6 +63,20 @@ def test_old_backups_are_forgotten_last_and_only_beyond_the_retention(tmp_path: 
     assert [call.split()[1] for call in calls] == ["cat", "unlock", "backup", "forget"]
     retention = {"--keep-within=8d", "--keep-daily=14", "--keep-weekly=8", "--keep-monthly=12"}
     assert {*retention, "--group-by=paths"} <= set(calls[-1].split())
+
+
+def test_a_database_without_tables_stores_nothing_and_blocks_no_deploy(tmp_path: Path) -> None:
+    assert step(tmp_path, "dump", TABLES="0", PURPOSE="before revision 1")[0]
+    succeeded, calls = step(tmp_path, "store")
+    assert (succeeded, {call.split()[0] for call in calls}) == (True, {"psql"})
+
+
+def test_the_nightly_backup_of_a_database_without_tables_fails(tmp_path: Path) -> None:
+    assert not step(tmp_path, "dump", TABLES="0")[0]
+
+
+def test_a_failed_count_is_not_taken_for_an_empty_database(tmp_path: Path) -> None:
+    assert not step(tmp_path, "dump", "psql *pg_stat_user_tables", PURPOSE="before revision 1")[0]
 
 
 def test_a_failed_upload_fails_the_backup_and_forgets_nothing(tmp_path: Path) -> None:
