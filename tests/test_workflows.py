@@ -123,8 +123,17 @@ def test_pulumi_is_installed_only_if_its_download_has_the_pinned_checksum(
         assert any(tmp_path.glob("cache/*/*/bin/pulumi")) != is_tampered
 
 
-@pytest.mark.parametrize(("event", "flag"), [("push", "--dry-run"), ("workflow_dispatch", "--yes")])
-def test_a_push_only_previews_and_the_button_deploys(tmp_path: Path, event: str, flag: str) -> None:
+@pytest.mark.parametrize(
+    ("event", "consent", "flags"),
+    [
+        ("push", "", {"--dry-run"}),
+        ("workflow_dispatch", "false", {"--yes"}),
+        ("workflow_dispatch", "true", {"--yes", "--allow-danger"}),
+    ],
+)
+def test_a_push_only_previews_and_the_button_deploys(
+    tmp_path: Path, event: str, consent: str, flags: set[str]
+) -> None:
     workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
     (script,) = (
         step["run"]
@@ -140,7 +149,8 @@ def test_a_push_only_previews_and_the_button_deploys(tmp_path: Path, event: str,
         esac""",
         python=f'if [ "$1" = -m ]; then echo "$@" >> ran; else exec {sys.executable} -S "$@"; fi',
     )
-    assert run_step(script, tmp_path, {"PATH": path, "GITHUB_EVENT_NAME": event}) == 0
+    variables = {"PATH": path, "GITHUB_EVENT_NAME": event, "ALLOW_DANGER": consent}
+    assert run_step(script, tmp_path, variables) == 0
     (command,) = (tmp_path / "ran").read_text().splitlines()
     assert command.startswith("-m ops deploy 237c6b8 ")
-    assert set(command.split()) & {"--dry-run", "--yes"} == {flag}
+    assert set(command.split()) & {"--dry-run", "--yes", "--allow-danger"} == flags

@@ -10,6 +10,10 @@ on:
         description: Application commit to deploy. Defaults to the commit in the stack settings
       service:
         description: Service to deploy the commit to, if it is built from a separate repository
+      allow_danger:
+        description: Accept the changes that the preview has marked DANGER
+        type: boolean
+        default: false
 
 # Needs Gitea 1.26. A new run replaces a waiting one, so previews have a group of their own.
 concurrency:
@@ -43,6 +47,7 @@ jobs:
           APPLICATION: ${{ secrets.APPLICATION }}
           COMMIT: ${{ inputs.commit }}
           SERVICE: ${{ inputs.service }}
+          ALLOW_DANGER: ${{ inputs.allow_danger }}
         run: |
           own=$(pulumi config get --path honeydue:app.path 2>/dev/null || true)
           if [ -n "$own" ]; then git clone --quiet "$APPLICATION" "$own"; fi
@@ -56,9 +61,11 @@ jobs:
           setting=honeydue:release
           if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
           COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
+          consent=
+          if [ "$ALLOW_DANGER" = true ]; then consent=--allow-danger; fi
           case "$GITHUB_EVENT_NAME" in
             push) python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
-            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
+            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ${consent:+"$consent"} ;;
           esac
       - name: commit the settings
         # The next `pulumi up` reads the deployed commit from the settings.

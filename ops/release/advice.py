@@ -11,6 +11,7 @@ from honeydue import suggest
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
+from honeydue.release.history.history import CI
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger
 from honeydue.release.planning.next_steps import next_steps, safer_steps
@@ -39,6 +40,8 @@ def ways_to_proceed(stack: Stack, plan: Plan, found: Sequence[Danger], command: 
     """List the safer alternatives to a refused command, and then the command with consent."""
     safer = safer_steps(Live(plan.history).situation(stack), plan, found, command)
     anyway = Step("to proceed anyway", f"{command} --allow-danger")
+    if plan.origin.directory == CI:
+        anyway = Step('to proceed anyway, run the workflow with "Accept the changes" selected')
     return Advice([*safer, anyway], is_decision=True).render()
 
 

@@ -26,6 +26,9 @@ from honeydue.release.history.release import Release, Stored
 KEPT: Final = 30
 """The number of distinct successful releases whose settings and images are kept."""
 
+CI: Final = "CI"
+"""The `directory` of every run by a CI runner."""
+
 Action = Literal[
     "deploy", "rollback", "auto-rollback", "rebuild", "repair", "infrastructure", "targeted"
 ]
@@ -100,7 +103,7 @@ class Origin(NamedTuple):
     @staticmethod
     def of(project: Path) -> Origin:
         # A CI runner makes a new clone for each job, and all of them are up to date.
-        directory = "CI" if os.environ.get("GITHUB_ACTIONS") else str(project)
+        directory = CI if os.environ.get("GITHUB_ACTIONS") else str(project)
         return Origin(f"{getpass.getuser()}@{socket.gethostname()}", directory)
 
 
