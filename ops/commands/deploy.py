@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -101,9 +103,8 @@ def deploy(
         require_vendors(draft, [step.type for step in steps])
 
         with apply.locked(stack, title, live) as live:
-            outcome = _release(draft, live, operation, title, no_rollback=no_rollback)
-            _write_settings(stack, commits, outcome)
-            return outcome
+            write_file = partial(_write_settings, stack, commits)
+            return _release(draft, live, operation, title, write_file, no_rollback=no_rollback)
 
 
 def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
@@ -116,7 +117,13 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
 
 
 def _release(
-    draft: Stack, live: Live, operation: Operation, title: str, *, no_rollback: bool
+    draft: Stack,
+    live: Live,
+    operation: Operation,
+    title: str,
+    write_file: Callable[[], None],
+    *,
+    no_rollback: bool,
 ) -> Outcome:
     """Run `pulumi up`, and roll back after a failure unless `no_rollback` is set.
 
@@ -127,7 +134,8 @@ def _release(
         with live.running(operation):
             if pending_types(draft.backend.state()):
                 complete_state(draft)
-            apply.run_up(draft, title, clock)
+            with apply.once_live(draft, write_file):
+                apply.run_up(draft, title, clock)
     except UpdateError as error:
         if no_rollback or len(draft.history().unfinished) <= len(live.history.unfinished):
             raise
@@ -136,10 +144,9 @@ def _release(
     return apply.conclude(draft, live.history, clock, Outcome.DONE)
 
 
-def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
-    """Write the commits and image digests to the settings file, if they were deployed."""
-    deployed = stack.history().current
-    if deployed and outcome in (Outcome.DONE, Outcome.STILL_FAILING):
+def _write_settings(stack: Stack, commits: Change) -> None:
+    """Write the deployed commits and image digests to the settings file."""
+    if deployed := stack.history().current:
         stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
 

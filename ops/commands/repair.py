@@ -70,7 +70,6 @@ def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: b
     if not confirmed("Apply these changes?", yes=yes):
         return apply.decline(dry_run=False)
     live, clock = live.read_again(stack), Clock()
-    with advising(stack):
+    with advising(stack), apply.once_live(stack, lambda: finish_rollback(stack, live.history)):
         run_restore(stack, live, plan, clock)
-    finish_rollback(stack, live.history)
     return apply.conclude(stack, live.history, clock, Outcome.DONE)

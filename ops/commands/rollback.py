@@ -67,8 +67,8 @@ def rollback(
 
     with apply.locked(stack, f"rollback {operation.revision}", live) as live:
         clock = Clock()
-        run_restore(stack, live, plan, clock)
-        write_rollback(stack)
+        with apply.once_live(stack, lambda: write_rollback(stack)):
+            run_restore(stack, live, plan, clock)
         return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from enum import IntEnum
@@ -20,7 +20,7 @@ from honeydue.release.history.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
-from ops.pulumi.failures import without_marks
+from ops.pulumi.failures import StalePlanError, without_marks
 from ops.pulumi.stack import Stack
 from ops.release.advice import advising
 from ops.terminal import Clock, say, waiting
@@ -71,6 +71,30 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[Live]:
             stack.backend.replace_state(stack.backend.export())
         with advising(stack):
             yield live
+
+
+@contextmanager
+def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
+    """Call `write_file` if the Pulumi update in the block makes its release the deployed one.
+
+    The update may still fail or be interrupted after that, while it deletes old resources.
+    """
+    number = stack.history().next_number
+    try:
+        yield
+    except (OpsError, KeyboardInterrupt) as error:
+        history = stack.history()
+        is_live = history.next_number > number and history.revision(number).has_succeeded
+        if not is_live or isinstance(error, StalePlanError):  # That revision is another run's.
+            raise
+        write_file()
+        what = f"{history.deployed} is live, but the cleanup after it did not finish"
+        if isinstance(error, OpsError):
+            fix = f"to finish the cleanup: {suggest.ops('repair')}"
+            raise OpsError(f"{what}: {error.what}", fix) from None
+        say(f"Note: {what}.")
+        raise
+    write_file()
 
 
 def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:

@@ -421,6 +421,10 @@ class ReleaseRun:
         history = self._recorder.history
         objects = [entry["outputs"] for entry in state.objects()]
         removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
+        if plan.deploys:  # First, because the cleanup can fail.
+            pulumi.log.info(
+                f"Production runs {history.deployed}. {history.revisions[-1].verification}."
+            )
         old_workloads.retire(self._cluster, removed, plan.deployed_services, report)
         if not plan.deploys:
             return
@@ -430,6 +434,3 @@ class ReleaseRun:
                 pruning.prune_images(self._cluster, plan.settings, history)
         except OpsError as error:
             pulumi.log.warn(f"{error.what}. The next deploy will retry the cleanup.")
-        pulumi.log.info(
-            f"Production runs {history.deployed}. {history.revisions[-1].verification}."
-        )
