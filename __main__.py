@@ -119,9 +119,8 @@ application_args = ApplicationArgs(
 application = Application("honeydue", application_args, in_cluster)
 
 # The DNS records are created last, once the nodes serve traffic.
-edge.route_traffic(
-    addresses, nodes.servers, after=application.serving, down=nodes_out_of_dns(cluster)
-)
+dead_nodes = nodes_out_of_dns(settings, release.node_readiness)
+edge.route_traffic(addresses, nodes.servers, after=application.serving, down=dead_nodes)
 
 # The heartbeat, which alerts the operator.
 people = {user.name: access.kubeconfig(user) for user in kubeconfigs.users}

@@ -182,6 +182,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
         cluster=settings.cluster.name,
         stack=settings.stack,
         nodes=[node.name for node in settings.cluster.nodes],
+        hosts=sorted(set(settings.hosts) - set(args.parked)),
         deployments=sorted([*deployments, REDIS.name] if has_redis else deployments),
         urls=sorted(
             astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked

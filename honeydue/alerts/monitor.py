@@ -59,6 +59,8 @@ class Config:
     cluster: str
     stack: str
     nodes: Sequence[str]
+    hosts: Sequence[str] = ()
+    """The hostnames that have a DNS record for each node."""
     deployments: Sequence[str]
     urls: Sequence[tuple[str, str, Sequence[int], bool]]
     """The public URLs to check, as (service name, URL, expected statuses, needs a password)."""
@@ -128,12 +130,16 @@ class Monitor:
     def _nodes(self, now: datetime) -> Iterator[Problem]:
         nodes = self._list("/api/v1/nodes")
         plans = self._list(f"{_SYSTEM}/configmaps?fieldSelector=metadata.name=node-maintenance")
-        for name in self._config.nodes:
-            node = nodes.get(name)
-            is_planned = any(_is_in_maintenance(name, node, plan, now) for plan in plans.values())
-            if not is_planned and not (node and health.has_condition(node, "Ready")):
-                cause = "it is not Ready. Some requests will time out until it is removed from DNS"
-                yield Problem(name, "down", cause, suggest.ops("rebuild"), urgent=True)
+        readiness = {name: health.has_condition(node, "Ready") for name, node in nodes.items()}
+        dead = health.dead_nodes(self._config.nodes, readiness)
+        for name, death in dead.items():
+            if any(_is_in_maintenance(name, nodes.get(name), plan, now) for plan in plans.values()):
+                continue
+            cause = f"{death}. Some requests will time out until it is removed from DNS"
+            fix = suggest.ops("rebuild")
+            if self._config.hosts and len(dead) < len(self._config.nodes):
+                fix += _dashboard_remedy(name, self._config.hosts)
+            yield Problem(name, "down", cause, fix, urgent=True)
 
     def _services(self, now: datetime) -> Iterator[Problem]:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
@@ -203,6 +209,15 @@ class Monitor:
         yield from health.expiring(health.k3s_expiry(nodes, self._config.k3s_support), now)
         events = self._list("/api/v1/namespaces/default/events").values()
         yield from health.node_warnings(nodes, [*events], now)
+
+
+def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:
+    lines = [
+        "From a phone: at https://dash.cloudflare.com, open DNS, Records, and search for "
+        f'the comment "{node},". Rename these records, and do not delete them:',
+        *(f"  {host} → {node}.{host}" for host in hosts),
+    ]
+    return "".join(f"\n       {line}" for line in lines)
 
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:

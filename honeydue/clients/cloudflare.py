@@ -1,7 +1,7 @@
 """A client for the Cloudflare API, built on the official `cloudflare` SDK.
 
-The SDK retries after timeouts, HTTP 429 and HTTP 5xx. That is safe, because the only write here
-(`rename`) is idempotent.
+The SDK retries after timeouts, HTTP 429 and HTTP 5xx. That is safe, because the writes here are
+idempotent.
 """
 
 from __future__ import annotations
@@ -110,6 +110,14 @@ class Cloudflare:
             records = self._sdk.dns.records.list(zone_id=self._zone)
             # Not `isinstance`: the SDK falls back to ARecord for any record that fails validation.
             return [record for record in records if record.type in ("A", "AAAA", "CNAME")]
+
+    def records_of_stack(self, stack: str) -> list[Record]:
+        suffix = f"{CREATED_BY}{stack}"
+        return [record for record in self.records() if (record.comment or "").endswith(suffix)]
+
+    def delete(self, record: Record) -> None:
+        with self._request("delete a DNS record"):
+            self._sdk.dns.records.delete(record.id, zone_id=self._zone)
 
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
         """Give each DNS record its new name, in the given order and in one transaction."""

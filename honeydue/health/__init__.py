@@ -8,7 +8,7 @@ thresholds.
 
 from honeydue.health.expiry import Expiry, end_of_life, expiring, k3s_expiry
 from honeydue.health.jobs import job_problem, runs_of
-from honeydue.health.nodes import node_warnings
+from honeydue.health.nodes import Death, dead_nodes, node_warnings
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
 from honeydue.health.pods import (
     describe_restarts,
@@ -26,11 +26,13 @@ __all__ = [
     "KUBECTL",
     "OPEN",
     "REDIS_STANDBY",
+    "Death",
     "Expiry",
     "Json",
     "Problem",
     "blocked_by_cloudflare",
     "created",
+    "dead_nodes",
     "describe_restarts",
     "end_of_life",
     "exit_count",

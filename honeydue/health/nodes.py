@@ -1,14 +1,50 @@
-"""Warnings about a node's disk and certificates."""
+"""Which nodes are dead, and warnings about a node's disk and certificates."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from enum import StrEnum
 from typing import Final
 
 from honeydue import suggest
 from honeydue.health.objects import Json, has_condition
 from honeydue.health.problems import Problem
+
+
+class Death(StrEnum):
+    """Why a node must get no traffic."""
+
+    GONE = "its server no longer exists"
+    OFF = "its server is powered off"
+    NOT_READY = "it is not Ready"
+    SILENT = "its public address times out, although another node responds"
+
+
+def dead_nodes(
+    names: Iterable[str],
+    readiness: Mapping[str, bool] | None,
+    *,
+    gone: Collection[str] = (),
+    off: Collection[str] = (),
+    silent: Collection[str] = (),
+) -> dict[str, Death]:
+    """Return those of the named nodes that must get no traffic. Missing evidence condemns none.
+
+    `readiness` tells whether each node that Kubernetes lists is Ready, and is None if the cluster
+    does not respond. `silent` comes from `Cluster.silent_managers`.
+    """
+    dead = {}
+    for name in sorted(names):
+        if name in gone:
+            dead[name] = Death.GONE
+        elif name in off:
+            dead[name] = Death.OFF
+        elif readiness is not None and not readiness.get(name):
+            dead[name] = Death.NOT_READY
+        elif name in silent:
+            dead[name] = Death.SILENT
+    return dead
 
 
 def _full_disk(node: str) -> Problem:

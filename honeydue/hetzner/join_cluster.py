@@ -104,8 +104,7 @@ async def check_cluster_and_remove_lost_nodes(
 def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
     for node in nodes.values():
         if not node.ready:
-            why = "If a background worker runs on it, no new worker will start until it recovers"
-            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: {suggest.ops('status')}")
+            pulumi.log.warn(f"{node.name} is not Ready\n  fix: {suggest.ops('status')}")
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:

@@ -6,19 +6,19 @@ deploy a fix while servers are sold out.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
 import pulumi
 
-from honeydue import suggest
-from honeydue.clients.cloudflare import is_parked, node_of_record
+from honeydue import health, suggest
+from honeydue.clients.cloudflare import Cloudflare, is_parked, node_of_record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi import state
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.operation import is_rebuild
-from honeydue.errors import NodeError, UnreachableError
+from honeydue.config.operation import is_rebuild, is_rollback
+from honeydue.config.settings import Settings
+from honeydue.errors import NodeError, OpsError
 
 NODES: Final = "honeydue:hetzner:Nodes"
 DISCARDED: Final = "discarded"
@@ -94,24 +94,43 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
         )
 
 
-def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
-    """Return the names of the nodes that DNS must not send traffic to.
+def nodes_out_of_dns(settings: Settings, readiness: Mapping[str, bool] | None) -> set[str]:
+    """Return the dead nodes, to which DNS must not send traffic. They are never all nodes.
 
-    These are nodes whose server is gone, and nodes that were taken out of DNS earlier and are still
-    not Ready.
+    `readiness` is None if the cluster is unreachable. Silence keeps a node out of DNS, but only
+    `ops rebuild` takes one out for that reason.
     """
+    cluster = settings.cluster
+    gone = set(skipped_servers(cluster))
     kubeconfig = state.outputs().get("adminKubeconfig")
     if is_rebuild_unfinished(state.resources()) or not kubeconfig:  # Every node is new.
-        return {*skipped_servers(cluster)}
-    records = filter(is_parked, state.of_type(":DnsRecord"))
-    parked = {*map(node_of_record, records)} - _without_server(cluster)
-    if parked:
-        with suppress(UnreachableError):
-            parked -= {name for name, node in Cluster(kubeconfig).nodes().items() if node.ready}
-    if is_rebuild():  # It waits for new servers before it updates DNS.
-        parked -= not_joined()
-    down = parked | skipped_servers(cluster).keys()
-    return down if any(node.name not in down for node in cluster.nodes) else set()
+        return gone
+    names = {node.name for node in cluster.nodes}
+    parked = {node_of_record(record) for record in state.of_type(":DnsRecord") if is_parked(record)}
+    # This run waits for new servers before it updates DNS. Only a rebuild waits for a replacement.
+    booting = not_joined() if is_rebuild() else not_joined() - parked
+    existing = names - _without_server(cluster) - booting
+
+    if readiness is None or is_rollback():
+        down = gone | (parked & existing)
+    else:
+        ready = {name for name in existing if readiness.get(name)}
+        silent = Cluster(kubeconfig).silent_managers(ready) if parked & ready else set()
+        down = set(health.dead_nodes(existing | gone, readiness, gone=gone, silent=silent & parked))
+        if down - parked - gone and not _is_any_in_dns(settings, names - down):
+            down &= parked | gone
+    return down if names - down else set()
+
+
+def _is_any_in_dns(settings: Settings, nodes: Collection[str]) -> bool:
+    """Query Cloudflare, because the state misses renames in its dashboard. False if it is down."""
+    token = settings.cloudflare_token.get_secret_value()
+    cloudflare = Cloudflare(token, settings.dns.zone_id, optional=True)
+    try:
+        records = cloudflare.records_of_stack(settings.stack)
+    except OpsError:
+        return False
+    return any(node_of_record(record) in nodes and not is_parked(record) for record in records)
 
 
 def not_joined() -> set[str]:

@@ -27,7 +27,13 @@ from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.failover import Failover, cause_of, message_in, tls_context
+from honeydue.clients.kubernetes.failover import (
+    TIMED_OUT,
+    Failover,
+    cause_of,
+    message_in,
+    tls_context,
+)
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.local.waiting import waiting_for
 
@@ -80,6 +86,10 @@ class Response:
     @property
     def ok(self) -> bool:
         return self.status in (200, 201, 202)
+
+    @property
+    def has_timed_out(self) -> bool:
+        return not self.status and self.text == TIMED_OUT
 
     @property
     def json(self) -> Any:

@@ -45,12 +45,15 @@ from honeydue.clients.kubernetes.objects import (
 )
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NodeError, UnreachableError
+from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import Report, no_report, wait_until, waiting_for
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label that marks a node as a manager: a control plane node that runs etcd."""
 JOIN_SECONDS: Final = 60
 """How long to wait for a node to join or leave etcd."""
+SILENT_PROBES: Final = 4
+"""How often in a row a manager must time out to count as silent."""
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
 """How long a drain waits for pods to start on other nodes and for uploads to finish."""
 WHERE_TO_LOOK: Final = (
@@ -151,6 +154,27 @@ class Cluster(Kubernetes):
             why = "it is an etcd member without a Node object"
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes
+
+    @waiting_for("the nodes that do not respond")
+    def silent_managers(self, names: Collection[str]) -> set[str]:
+        """Return those of these nodes that always time out while the others always respond.
+
+        A refused connection or an error is a response. If the results vary, this machine's
+        connection may be at fault, so no node counts as silent. Agents cannot be probed.
+        """
+        urls = {name: url for name, url in self.servers.items() if name in names}
+
+        def probe() -> set[str]:
+            responses = map_concurrently(lambda url: self.try_server(url, "/readyz"), urls.values())
+            return {name for name, got in zip(urls, responses, strict=True) if got.has_timed_out}
+
+        silent = probe()
+        if not silent or silent == urls.keys():
+            return set()
+        for _ in range(SILENT_PROBES - 1):
+            if probe() != silent:
+                return set()
+        return silent
 
     def join_problems(self, names: Collection[str]) -> list[str]:
         """Return a message for each named node that has not joined the cluster or is unhealthy."""

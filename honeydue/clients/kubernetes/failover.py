@@ -11,12 +11,15 @@ import re
 import ssl
 from base64 import b64decode
 from collections.abc import Mapping
+from typing import Final
 
 import httpx2
 
 from honeydue import suggest
 from honeydue.errors import UnreachableError
 from honeydue.local.waiting import waiting_for
+
+TIMED_OUT: Final = "no response"
 
 
 class Failover(httpx2.BaseTransport):
@@ -85,7 +88,7 @@ def message_in(body: str) -> str:
 def cause_of(error: httpx2.TransportError) -> str:
     """Return a short description of a connection error."""
     if isinstance(error, httpx2.TimeoutException):
-        return "no response"
+        return TIMED_OUT
     if "CERTIFICATE_VERIFY_FAILED" in str(error):
         return "its certificate belongs to another cluster"
     return re.sub(r"^\[Errno \d+\] ", "", str(error))
