@@ -1,4 +1,8 @@
-"""The DNS records: one proxied A record and one AAAA record per hostname and node."""
+"""The DNS records: one proxied A record per hostname and node.
+
+Cloudflare serves IPv6 clients by itself, and would prefer an origin's IPv4 address anyway:
+https://developers.cloudflare.com/network/ipv6-compatibility/
+"""
 
 from __future__ import annotations
 
@@ -48,6 +52,7 @@ class Dns(pulumi.ComponentResource):
         super().__init__("honeydue:cloudflare:Dns", name, None, opts)
         self.records = []
         existing = {server["name"] for server in state.of_type("server:Server")}
+        in_state = {entry["urn"].rpartition("::")[2] for entry in state.resources()}
         for host, record_name in args.hosts.items():
             for node in args.addresses:
                 # Pulumi deletes a record before its server only with this direct dependency.
@@ -56,7 +61,11 @@ class Dns(pulumi.ComponentResource):
                 after = [*args.after]
                 if node.name in (existing if is_rollback() else args.servers):
                     after.append(args.servers[node.name])
-                for kind, content in (("A", node.ipv4), ("AAAA", node.ipv6)):
+                contents = {"A": node.ipv4}
+                # Deleting the records of version 3.1 would make a rollback depend on Cloudflare.
+                if is_rollback() and f"{host}-{node.name}-aaaa" in in_state:
+                    contents["AAAA"] = node.ipv6
+                for kind, content in contents.items():
                     record = cloudflare.DnsRecord(
                         f"{host}-{node.name}-{kind.lower()}",
                         zone_id=args.zone_id,

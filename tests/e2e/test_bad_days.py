@@ -172,7 +172,7 @@ def test_production_serves_within_three_commands(
     assert survivors <= {server["id"] for server in after.values()}
     assert (before[NODES[0]]["ipv4"] != after[NODES[0]]["ipv4"]) == (loss is a_location)
     assert len(operator.fake_state("hcloud")["primary_ips"]) == 6
-    assert len(operator.fake_state("cloudflare")["records"]) == 18
+    assert len(operator.fake_state("cloudflare")["records"]) == 9
     assert sorted(in_dns(operator)) == operator.ready_nodes() == NODES
     assert bool(operator.refusal(old_keys)) == (loss in (the_keys, the_state, a_location))
     assert (images.fake_registry(Home(operator.home)) / "honeydue-api" / day.commit).exists()

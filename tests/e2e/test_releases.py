@@ -60,8 +60,11 @@ def test_the_official_provider_is_used(operator: Operator) -> None:
 def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> None:
     """Follow the "You:" steps of CHANGELOG.md."""
 
+    def dns_records() -> list[dict[str, object]]:
+        return list(operator.fake_state("cloudflare")["records"].values())
+
     def production() -> object:
-        records = operator.fake_state("cloudflare")["records"]
+        records = [record for record in dns_records() if record["type"] == "A"]
         keys = operator.output("adminKubeconfig")
         return operator.servers(), records, keys, templates(operator), migrations(operator)
 
@@ -72,6 +75,7 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
     shorten_waits(operator)
     output_of(operator, *DEPLOY, "--settings-only")
     assert production() == before
+    assert {record["type"] for record in dns_records()} == {"A"}
 
 
 def test_a_release_is_previewed_and_gets_a_backup_before_its_migration(operator: Operator) -> None:

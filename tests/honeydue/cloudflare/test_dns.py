@@ -10,15 +10,14 @@ from tests.support.program import run
 from tests.support.sample import STANDBY
 
 
-def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node() -> None:
+def test_every_host_has_one_proxied_record_for_every_node() -> None:
     records = [resource.inputs for resource in run().all("DnsRecord")]
     assert all(record["proxied"] for record in records)
     actual = {(record["name"], record["type"], record["content"]) for record in records}
     assert actual == {
-        (host, *target)
+        (host, "A", f"203.0.113.{i}")
         for host in ("api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com")
         for i in (1, 2, 3)
-        for target in (("A", f"203.0.113.{i}"), ("AAAA", f"2001:db8:{i}::1"))
     }
 
 
