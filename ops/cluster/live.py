@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 from honeydue.config.operation import OPERATION, Operation, Restore
-from honeydue.diagnostics.diagnosis import Finding
+from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History, Origin
@@ -17,9 +17,11 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import in_clone
 from honeydue.release.run.inspection import Inspection, reusing, with_live_revisions
 from ops.cluster import old_cluster
+from ops.cluster.survey import Survey
 from ops.pulumi.engine import variables
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
+from ops.vendors import images
 
 
 @dataclass(frozen=True)
@@ -61,12 +63,25 @@ class Live:
             plan = Plan(self.history, stack.settings.checked(), operation)
         return in_clone(replace(plan, drifts=self.drifts), stack.folder)
 
-    def situation(self, stack: Stack, findings: Sequence[Finding] = ()) -> Situation:
+    def situation(self, stack: Stack) -> Situation:
         file = None
         with suppress(OpsError):
             file = stack.settings.decrypted()
         origin = Origin.of(stack.folder)
-        return Situation(stack.name, self.history, findings, self.drifts, file, origin)
+        return Situation(stack.name, self.history, (), self.drifts, file, origin)
+
+    def situation_with(self, stack: Stack, survey: Survey, found: Sequence[Finding]) -> Situation:
+        """Return the situation with these findings, and with what could block their fixes."""
+        lost: set[str] = set()
+        if self.history.attempts or any(finding.kind is Kind.RELEASE for finding in found):
+            lost = images.lost_for_a_rollback(stack.name, self.history)
+        return replace(
+            self.situation(stack),
+            findings=found,
+            cluster_responds=not survey.cluster_error,
+            hetzner_responds=not survey.hetzner_error,
+            lost_images=lost,
+        )
 
     @contextmanager
     def running(self, operation: Operation) -> Iterator[None]:

@@ -29,6 +29,8 @@ class Losses:
     """The servers of this stack that exist at Hetzner."""
     lost: Sequence[str] = ()
     off: Sequence[str] = ()
+    replaced: Sequence[str] = ()
+    """The nodes that an unfinished `ops rebuild` has given a new server."""
     majority_lost: bool = False
     """True if too few managers (control plane nodes) remain for etcd quorum."""
     keys_missing: bool = False
@@ -54,7 +56,12 @@ class Losses:
         lost = [name for name in nodes if name not in project]
         _require_unreachable(cluster, lost)
         off = [name for name in servers if name in nodes and project[name].status == "off"]
-        return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
+        joined = outage.joined_servers(resources)
+        replaced = [
+            name for name in servers if name in joined and joined[name] != str(project[name].id)
+        ]
+        majority_lost = 2 * len(managers - lost) <= len(managers)
+        return Losses(servers, lost, off, replaced, majority_lost)
 
     @property
     def cluster_lost(self) -> bool:
@@ -69,6 +76,7 @@ class Losses:
         if self.discarded:
             return "a rebuild of the cluster is unfinished"
         parts = [f"{name} is powered off" for name in self.off]
+        parts += [f"a rebuild has ordered {name}, but has not finished" for name in self.replaced]
         if self.lost:
             noun = "server" if len(self.lost) == 1 else "servers"
             parts.append(f"Hetzner no longer has the {noun} {', '.join(self.lost)}")
@@ -91,6 +99,8 @@ def findings(stack: Stack, losses: Losses) -> Iterator[Finding]:
     elif missing := ", ".join([*losses.lost, *losses.off]):
         symptom = "lost" if losses.lost else "off"
         yield Finding(missing, symptom, "", str(losses), "", kind=Kind.SERVER)
+    elif replaced := ", ".join(losses.replaced):
+        yield Finding(replaced, "not in service", "", str(losses), "", kind=Kind.SERVER)
     elif not stack.outputs():
         cause = "`pulumi up` has not finished creating it. For a new stack, run `ops init` first"
         yield Finding("the cluster", "missing", "", cause, "", kind=Kind.SERVER)

@@ -83,10 +83,14 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
 def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
     """Raise OpsError if an `ops nodes` command other than `command` is unfinished."""
     if plan and plan.command != command:
-        raise OpsError(
-            f"`ops nodes {plan.command}` started {ago(plan.began)} and has not finished",
-            f"finish it first: {suggest.ops('nodes')} {plan.command}",
-        )
+        raise unfinished_error(plan)
+
+
+def unfinished_error(plan: MaintenancePlan) -> OpsError:
+    return OpsError(
+        f"`ops nodes {plan.command}` started {ago(plan.began)} and has not finished",
+        f"finish it first: {suggest.ops('nodes')} {plan.command}",
+    )
 
 
 def refuse_during_maintenance(stack: Stack) -> None:

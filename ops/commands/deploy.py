@@ -18,6 +18,7 @@ from honeydue.release.planning.next_steps import next_steps
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
 from ops.cluster.live import Live
+from ops.cluster.survey import Survey
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
@@ -157,8 +158,8 @@ def _roll_back(stack: Stack, clock: Clock, *, no_verify: bool) -> Outcome:
     """
     live = Live.of(stack)
     operation = intended(live.history, "auto-rollback")
-    _, advice = next_steps(live.situation(stack))
-    if advice.is_decision or not operation:
+    tracks = next_steps(live.situation_with(stack, Survey(), []))
+    if any(track.advice.is_decision for track in tracks) or not operation:
         raise OpsError("the deploy failed, and was not rolled back, because that needs a decision")
     plan = live.plan(stack, operation.model_copy(update={"no_verify": no_verify}))
     clock.say_once(f"rolling back to {plan.target}")

@@ -38,8 +38,8 @@ from ops.cluster.node_steps import RESUME, Maintenance
 from ops.options import BreakLock, StackOption, Yes
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
-from ops.rebuild.plan import Options
-from ops.rebuild.steps import rebuild
+from ops.rebuild.options import Options
+from ops.rebuild.run import rebuild
 from ops.runner import Commands
 from ops.terminal import confirmed, paint, table
 from ops.vendors import images, k3s
@@ -210,7 +210,7 @@ def _choose_steps(maintenance: Maintenance, choose: Choice) -> Mapping[str, str]
 
 def _recreate_cluster(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
     print("Reinstalling the only manager erases etcd, so the cluster will be recreated.")
-    return rebuild(stack, Options(yes=yes, break_lock=break_lock), reinstall_all=True)
+    return rebuild(stack, Options(yes=yes, break_lock=break_lock, reinstall_all=True))
 
 
 def _check_rebuilt_nodes(

@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 
 from ops.options import AllowDanger, BreakLock, StackOption, Yes
-from ops.rebuild import steps
-from ops.rebuild.plan import Options
+from ops.rebuild import run
+from ops.rebuild.options import Options
 from ops.runner import Commands
 
 NewKeys = Annotated[
@@ -72,4 +72,4 @@ def rebuild(
         allow_danger=allow_danger,
         break_lock=break_lock,
     )
-    return steps.rebuild(stack, options)
+    return run.rebuild(stack, options)

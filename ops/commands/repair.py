@@ -9,6 +9,7 @@ from honeydue import suggest
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.dangers import dangers
+from honeydue.release.planning.next_steps import render_tracks
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
 from ops.cluster import old_cluster
@@ -42,8 +43,7 @@ def repair(
     refuse_during_maintenance(stack)
     if not stack.is_reachable() and (lost := Losses.of(stack)).cluster_lost:
         what = f"`ops repair` cannot recover this cluster: {lost}"
-        _, advice = current_advice(stack)
-        raise OpsError(what, advice.render())
+        raise OpsError(what, render_tracks(current_advice(stack)))
     break_locks(stack, force=break_lock)
     stack.clear_cache()
     with acquire_lock_if_possible(stack, "repair"):

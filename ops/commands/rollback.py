@@ -21,7 +21,7 @@ from ops.cluster.live import Live
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
-from ops.release.advice import require_consent
+from ops.release.advice import require_consent, require_images
 from ops.release.apply import Outcome
 from ops.release.restore import run_restore, write_rollback
 from ops.runner import Commands
@@ -58,6 +58,7 @@ def rollback(
     plan = live.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))
 
     title = _show_plan(stack, plan, operation.revision)
+    require_images(stack, live, plan)
     options = [release, "--code-only" * code_only, "--no-verify" * no_verify]
     command = suggest.ops(" ".join(filter(None, ["rollback", *options])))
     require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)

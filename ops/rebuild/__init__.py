@@ -1,1 +1,1 @@
-"""`ops rebuild`: the plan, the preflight checks, and the steps."""
+"""`ops rebuild`. Start with run.py: it observes the facts, plans the steps, and runs them."""

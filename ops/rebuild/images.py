@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from honeydue import suggest
 from honeydue.clients import registry
@@ -23,29 +24,51 @@ from honeydue.local.tools import install
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
-from ops.rebuild.plan import Rebuild
 from ops.terminal import say
 
 
-def check(rebuild: Rebuild) -> Iterator[OpsError]:
-    """Find each image in the registry, and check that the missing ones can be built."""
-    settings = rebuild.settings
-    known = rebuild.history.known_digests(settings) if rebuild.uses_the_file else settings.images
-    keys = {source.key(name) for name, source in settings.builds.items()}
-    rebuild.digests = {key: known[key] for key in keys & known.keys()}
+@dataclass(frozen=True, kw_only=True)
+class Images:
+    """Where the images of a rebuild will come from."""
+
+    digests: Digests = field(default_factory=dict)
+    """The images that need no build."""
+    tagged: Sequence[str] = ()
+    """The services whose images were found by their tag, because their digests were unknown."""
+    to_build: Sequence[str] = ()
+    problems: Sequence[OpsError] = ()
+
+
+def find(settings: Settings, known: Digests, project: Path, *, trusts_tags: bool) -> Images:
+    """Find each image in the registry, and check that the missing ones can be built.
+
+    With `trusts_tags`, an image without a known digest is looked up by its commit tag. Anyone who
+    can push to the registry could have moved that tag.
+    """
     if not (reader := registry.read_only_credentials(settings)):
-        return
+        return Images()
+    keys = {name: source.key(name) for name, source in settings.builds.items()}
+    digests = {key: known[key] for key in keys.values() if key in known}
+    tagged, problems = [], []
     try:
-        _look_up(rebuild, reader)
+        for name, key in keys.items():
+            repository, tag = f"{settings.image_prefix}-{name}", str(settings.builds[name].commit)
+            if key in digests and not reader.has(f"{repository}@{digests[key]}"):
+                del digests[key]
+            if trusts_tags and key not in digests and (found := reader.digest_of(repository, tag)):
+                digests[key] = found
+                tagged.append(name)
     except registry.CredentialsError:
         fix = suggest.pulumi(f"config set --secret --path '{READING_TOKEN}'")
-        yield OpsError(f"{reader.server} rejects the pull token", fix)
+        problems.append(OpsError(f"{reader.server} rejects the pull token", fix))
     except registry.RegistryError as error:
         fix = "wait, or switch registries: docs/book/08-registry-and-images.md#the-registry-is-lost"
-        yield UnreachableError(f"{reader.server} is unreachable: {error}", fix)
-    if rebuild.to_build:
-        yield from _check_checkouts(rebuild)
-        yield from _check_builder(rebuild, reader)
+        problems.append(UnreachableError(f"{reader.server} is unreachable: {error}", fix))
+    to_build = [name for name, key in keys.items() if key not in digests]
+    if to_build:
+        problems += _check_checkouts(settings, to_build, project)
+        problems += _check_builder(settings, to_build, reader)
+    return Images(digests=digests, tagged=tagged, to_build=to_build, problems=problems)
 
 
 def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
@@ -63,30 +86,13 @@ def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
         return {image: why for image, why in zip(needed, failures, strict=True) if why}
 
 
-def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
-    """Set `rebuild.digests` to the digests of the needed images that the registry has.
-
-    Digests normally come from Pulumi's state or the stack file. If the state is lost, an image with
-    no known digest is looked up by its commit tag. The --build and --new-keys options disable this
-    lookup, because anyone who can push to the registry could have moved the tag to another image.
-    """
-    options = rebuild.options
-    uses_tags = not (rebuild.history.current or options.build or options.new_keys)
-    for name, source in rebuild.settings.builds.items():
-        key, repository = source.key(name), f"{rebuild.settings.image_prefix}-{name}"
-        if key in rebuild.digests and not reader.has(f"{repository}@{rebuild.digests[key]}"):
-            del rebuild.digests[key]
-        is_needed = uses_tags and key not in rebuild.digests
-        if is_needed and (digest := reader.digest_of(repository, str(source.commit))):
-            rebuild.digests[key] = digest
-            rebuild.tagged = [*rebuild.tagged, name]
-
-
-def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
-    for builds in build_groups(rebuild.settings).values():
-        wanted = request(rebuild.settings, builds, rebuild.digests)
-        git = ("git", "-C", str(rebuild.stack.folder / wanted.checkout))
-        if builds.keys() & rebuild.to_build and _fails(*git, "cat-file", "-e", wanted.commit):
+def _check_checkouts(
+    settings: Settings, to_build: Sequence[str], project: Path
+) -> Iterator[OpsError]:
+    for builds in build_groups(settings).values():
+        wanted = request(settings, builds, {})
+        git = ("git", "-C", str(project / wanted.checkout))
+        if builds.keys() & to_build and _fails(*git, "cat-file", "-e", wanted.commit):
             yield OpsError(
                 f"commit {wanted.commit} must be built, but is not in the checkout "
                 f"{wanted.checkout}",
@@ -95,16 +101,17 @@ def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
             )
 
 
-def _check_builder(rebuild: Rebuild, reader: registry.Credentials) -> Iterator[OpsError]:
-    need = f"{', '.join(rebuild.to_build)} must be built"
+def _check_builder(
+    settings: Settings, to_build: Sequence[str], reader: registry.Credentials
+) -> Iterator[OpsError]:
+    need = f"{', '.join(to_build)} must be built"
     if not shutil.which("docker"):
         yield OpsError(f"{need}, but Docker is not installed", install("docker"))
     elif "BUILDX_BUILDER" not in os.environ and _fails("docker", "info"):
         yield OpsError(f"{need}, but Docker is not running", "start Docker")
-    settings = rebuild.settings
     assert settings.registry
     writer = replace(reader, token=settings.registry.token.get_secret_value())
-    repository = f"{settings.image_prefix}-{rebuild.to_build[0]}".partition("/")[2]
+    repository = f"{settings.image_prefix}-{to_build[0]}".partition("/")[2]
     if registry.may(writer, repository, "write") is False:
         fix = suggest.pulumi(f"config set --secret --path {WRITING_TOKEN}")
         yield OpsError(f"{need}, but {reader.server} rejects the push token", fix)
@@ -114,16 +121,15 @@ def _fails(*command: str) -> bool:
     return bool(processes.run(*command).returncode)
 
 
-def build_missing(rebuild: Rebuild) -> Digests:
+def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
     """Build and push the images that the registry lacks, and return every image's digest.
 
     Raises OpsError if a build fails.
     """
-    settings = rebuild.settings
-    digests = dict(rebuild.digests)
-    for builds in build_groups(settings).values() if rebuild.to_build else ():
+    digests = dict(known)
+    for builds in build_groups(settings).values():
         try:
-            with variables(**credentials(settings, builds)), chdir(rebuild.stack.folder):
+            with variables(**credentials(settings, builds)), chdir(project):
                 result = build.main(request(settings, builds, digests))
         except build.BuildError as error:
             raise OpsError(f"an image build failed, so no server was changed:\n{error}") from None

@@ -1,291 +1,181 @@
-"""Checks everything that a rebuild depends on, and reports all obstacles together."""
+"""Decides which facts block a rebuild, and which are only warnings. All functions are pure."""
 
 from __future__ import annotations
 
 import re
-import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Final
-
-from hcloud.server_types import ServerType
 
 from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE
-from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.cluster import SERVER_TYPES, ZONES
-from honeydue.config.validators import one_of
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner import stock
-from honeydue.hetzner.check_plan import Project, refuse_changed
-from honeydue.hetzner.stock import Offer, Placement
-from honeydue.k3s.releases import K3s
-from honeydue.release.planning.dangers import Danger, DangerKind
-from ops.cluster.losses import Losses
-from ops.cluster.maintenance import refuse_during_maintenance
-from ops.rebuild import images
-from ops.rebuild.plan import Rebuild
-from ops.terminal import aligned, ask, paint
-from ops.vendors import firewall, k3s, tokens
+from honeydue.hetzner.stock import Placement
+from honeydue.release.planning.advice import NEXT_LINE
+from honeydue.release.planning.dangers import Danger, DangerKind, dangers
+from ops.cluster.maintenance import unfinished_error
+from ops.rebuild import capacity
+from ops.rebuild.facts import Account, Facts, Subject
+from ops.rebuild.options import Options
+from ops.rebuild.scope import Scope
+from ops.release.advice import ways_to_proceed
 
-Check = Callable[[Rebuild], Iterable[OpsError] | None]
+_DISPENSABLE: Final = (Subject.CLOUDFLARE, Subject.DOWNLOADS, Subject.IMAGES)
+"""A rebuild that only adds servers may try without these, because a failure does no harm."""
 
 
 @dataclass(frozen=True)
-class Result:
-    """The outcome of one check. A problem that does not block the rebuild is a warning."""
+class Check:
+    """The result of one check. A problem that does not block the rebuild is a warning."""
 
-    check: str
+    subject: Subject
     problem: OpsError | None = None
     blocks: bool = False
+    sold_out: Placement | None = None
+    """What the operator may choose an alternative to."""
 
 
-class _Advisory(OpsError):  # noqa: N818 - it is a warning
-    """A problem that never blocks the rebuild."""
-
-
-def run(rebuild: Rebuild) -> list[Result]:
-    """Run every preflight check, and return the results.
-
-    The checks also store what they discover, such as the missing servers, in `rebuild`.
-    """
-    results = []
-    for name, check in _CHECKS.items():
-        problems: list[OpsError] = []
-        try:
-            problems += check(rebuild) or ()
-        except OpsError as error:
-            problems.append(error)
-        results += [Result(name, problem) for problem in problems] or [Result(name)]
-    return [
-        replace(one, blocks=_blocks(rebuild, _CHECKS[one.check], one.problem)) for one in results
+def check(facts: Facts, options: Options, scope: Scope) -> list[Check]:
+    """Return the results of all checks, in the order of their subjects."""
+    checks = [
+        *_options(facts, options),
+        *_vendors(facts, options, scope),
+        *_cluster(facts, options, scope),
+        *_dangers(facts, options, scope),
     ]
+    passed = set(Subject) - {Subject.SETTINGS, Subject.DANGER}
+    if not scope.release.takes_a_backup:
+        passed.remove(Subject.BACKUP)
+    account = facts.vendors.account
+    if account and not any(result.subject is Subject.SETTINGS for result in checks):
+        checks += _capacity(facts, account, options, scope)
+    else:
+        passed.remove(Subject.CAPACITY)
+    checks += map(Check, passed - {result.subject for result in checks})
+    return sorted(checks, key=lambda result: list(Subject).index(result.subject))
 
 
-def _blocks(rebuild: Rebuild, check: Check, problem: OpsError | None) -> bool:
-    """Return True if a problem that a preflight check found must stop the rebuild.
-
-    If the rebuild only adds missing servers, a failed attempt does no harm. It may then proceed
-    even though Cloudflare, the K3s download site or the image registry is unreachable.
-    """
-    if isinstance(problem, UnreachableError) and check in (_cloudflare, _downloads, images.check):
-        is_a_drill = rebuild.options.dry_run and not rebuild.to_order
-        return bool(rebuild.to_reinstall or rebuild.relocated) or is_a_drill
-    return not isinstance(problem, _Advisory | None)
+def _obstacle(subject: Subject, what: str, fix: str) -> Check:
+    return Check(subject, OpsError(what, fix), blocks=True)
 
 
-def render(results: Sequence[Result]) -> Iterator[str]:
-    for result in results:
-        if not result.problem:
-            yield f"{result.check:<11}ok"
-            continue
-        text = result.problem.what if result.blocks else f"warning: {result.problem.what}"
-        yield f"{result.check:<11}{paint(text, 'red' if result.blocks else 'yellow')}"
-        if result.problem.fix:
-            yield f"  fix: {result.problem.fix}"
+def _options(facts: Facts, options: Options) -> Iterator[Check]:
+    nearby = [name for name in ZONES if ZONES[name] == facts.settings.cluster.network_zone]
+    fix = f"to list the alternatives: {options.command(server_type='', location='')}"
+    if options.location and options.location not in nearby:
+        yield _obstacle(Subject.SETTINGS, f"--location must be one of {', '.join(nearby)}", fix)
+    if options.server_type and not re.fullmatch(SERVER_TYPES, options.server_type):
+        what = "--server-type must be an x86 type with at least 4 GB of memory"
+        yield _obstacle(Subject.SETTINGS, what, fix)
 
 
-def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
-    """Yield the risks that need --allow-danger in a rebuild, beyond those of a normal deploy."""
-    if rebuild.project_is_empty and rebuild.stack.outputs():
-        yield Danger(
-            DangerKind.SECOND_CLUSTER,
-            "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
-            "project, the rebuild will create a second cluster that uses the same database",
+def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+    vendors = facts.vendors
+    errors = dict(vendors.errors)
+    if facts.survey.hetzner_error:
+        errors[Subject.HETZNER] = facts.survey.hetzner_error
+    if facts.survey.cloudflare_error:
+        errors[Subject.CLOUDFLARE] = facts.survey.cloudflare_error
+    of_images = [(Subject.IMAGES, problem) for problem in vendors.images.problems]
+    is_a_drill = options.dry_run and not scope.to_order
+    needs_everything = bool(
+        scope.to_reinstall or scope.to_power_off or scope.relocated or is_a_drill
+    )
+
+    for subject, error in (*errors.items(), *of_images):
+        if subject is Subject.ADDRESS:
+            yield Check(subject, OpsError(f"not checked: {error.what}"))
+        elif subject is Subject.BACKUP:
+            skip = "To let this release migrate the database without a backup"
+            fix = f"{error.fix}{NEXT_LINE}{skip}: {options.command(no_backup=True)}"
+            yield _obstacle(subject, error.what, fix)
+        elif subject in _DISPENSABLE and isinstance(error, UnreachableError):
+            yield Check(subject, error, blocks=needs_everything)
+        else:
+            yield Check(subject, error, blocks=True)
+    for subject, warning in vendors.warnings:
+        yield Check(subject, warning)
+    if scope.new_address:
+        what = f"the rebuild will open the Kubernetes API to this machine ({scope.new_address})"
+        yield Check(Subject.ADDRESS, OpsError(what))
+    for name in scope.not_ours:
+        labels = f"cluster={facts.settings.cluster.name} and stack={facts.settings.stack}"
+        yield _obstacle(
+            Subject.HETZNER,
+            f"the server {name} is missing the labels {labels}, so it may not be this stack's",
+            f"at {CONSOLE}, add them if it is; otherwise rename that server",
         )
 
 
-def _hetzner(rebuild: Rebuild) -> None:
-    cluster = rebuild.settings.cluster
-    hetzner = rebuild.stack.settings.hetzner(optional=True)
-    try:
-        rebuild.losses = Losses.of(rebuild.stack)
-    except OpsError:  # The cluster check can still find dead nodes to take out of DNS.
-        rebuild.losses = Losses(servers=sorted(rebuild.stack.outputs().get("nodes", ())))
-        raise
-    project = Project.read(hetzner, rebuild.settings.labels)
-    rebuild.to_order = {
-        node.name: Placement(node.server_type, cluster.location_of(node))
-        for node in cluster.nodes
-        if node.name not in project.names
-    }
-    rebuild.project_is_empty = not hetzner.network(cluster.name)
-    rebuild.knows_losses = True
-    hetzner.require_write_access()
-    refuse_changed(cluster, project)
-
-
-def _cloudflare(rebuild: Rebuild) -> Iterator[OpsError]:
-    cloudflare = rebuild.stack.settings.cloudflare(optional=True)
-    cloudflare.records()
-    rebuild.reaches_cloudflare = True
-    if warning := tokens.permission_warning(cloudflare, tokens.FOR_A_REBUILD):
-        yield _Advisory(warning.what, warning.fix)
-
-
-def _address(rebuild: Rebuild) -> Iterator[OpsError]:
-    try:
-        address = firewall.own_address()
-        is_blocked = firewall.blocks(rebuild.stack, address)
-    except OpsError as error:
-        yield _Advisory(f"not checked: {error.what}")
+def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+    survey, losses = facts.survey, facts.survey.losses
+    if scope.recreates_cluster or not facts.has_cluster_in_state:
         return
-    rebuild.knows_own_address = True
-    if is_blocked and rebuild.stack.is_reachable():  # The cluster may be reached through a VPN.
-        return
-    if is_blocked or not firewall.contains(rebuild.settings.operator.api_cidrs, address):
-        rebuild.new_address = address
-        yield _Advisory(f"the rebuild will open the Kubernetes API to this machine ({address})")
-
-
-def check_cluster(rebuild: Rebuild) -> None:
-    """Find the Kubernetes nodes that are not Ready, and store them in `rebuild.unready`.
-
-    The check is skipped if the whole cluster will be recreated. Raises OpsError if the cluster is
-    unexpectedly unreachable, or if an `ops nodes` command is unfinished.
-    """
-    losses = rebuild.losses
-    if rebuild.is_full or rebuild.new_address or not rebuild.stack.outputs():
-        return
-    try:
-        nodes = rebuild.stack.connect().nodes()
-    except UnreachableError as error:
-        if losses.off:
-            return
-        if not rebuild.knows_own_address:
+    if scope.is_locked_out:
+        yield Check(Subject.CLUSTER, OpsError("not checked until the firewall allows this machine"))
+    elif survey.cluster_error and not losses.off:
+        if survey.silent:
+            fix = (
+                f"restart {', '.join(sorted(survey.silent))} at {CONSOLE}. If that does not help, "
+                f"delete those servers there, then: {options.command()}"
+            )
+        elif facts.vendors.own_address:
+            fix = (
+                f"to reinstall every server: {options.command(new_keys=True)}{NEXT_LINE}"
+                f"If their Hetzner location is down, first delete the servers at {CONSOLE}"
+            )
+        else:
             allow = suggest.ops("allow-ip ADDRESS")
             fix = f"if this machine has a new address, allow it through the firewall: {allow}"
-            raise OpsError(error.what, fix) from None
-        raise OpsError(
-            error.what,
-            f"to reinstall every server: {rebuild.command(new_keys=True)}\n"
-            f"       If their Hetzner location is down, first delete the servers at {CONSOLE}",
-        ) from None
-    if not (losses.lost or losses.off):
-        refuse_during_maintenance(rebuild.stack)
-    ready = {name for name, node in nodes.items() if node.ready}
-    rebuild.unready = sorted({*losses.servers} - {*losses.off} - ready)
+        yield _obstacle(Subject.CLUSTER, survey.cluster_error.what, fix)
+    elif survey.maintenance:
+        is_resuming = losses.replaced or facts.release.history.interrupted_rebuild
+        if not (losses.lost or losses.off or is_resuming):
+            yield Check(Subject.CLUSTER, unfinished_error(survey.maintenance), blocks=True)
 
 
-def _downloads(rebuild: Rebuild) -> Iterator[OpsError]:
-    """Check what a new node downloads from third parties: container images, and K3s.
-
-    An unavailable image is only a warning, because a node may reach a registry that this machine
-    cannot, and the operator may prefer a partial recovery to none.
-    """
-    for image, why in images.unavailable_prebuilt(rebuild.settings).items():
-        yield _Advisory(f"a new node may be unable to pull {image.partition('@')[0]}: {why}")
-    k3s.verify(K3s.read(rebuild.settings.k3s))
-
-
-# Stock
-
-
-def _capacity(rebuild: Rebuild) -> Iterator[OpsError]:
-    types = rebuild.stack.settings.hetzner(optional=True).server_types()
-    if rebuild.to_order:
-        _apply_choice(rebuild)
-    is_explicit = rebuild.options.server_type or rebuild.options.location
-    for placement in dict.fromkeys(rebuild.to_order.values()):
-        if stock.is_available(placement, types):
+def _capacity(facts: Facts, account: Account, options: Options, scope: Scope) -> Iterator[Check]:
+    for wanted in sorted(set(scope.to_order.values())):
+        if stock.is_available(wanted, account.server_types):
             continue
-        offers = stock.alternatives(placement, types)
-        if not stock.exists(placement, types):
-            what = f"Hetzner does not offer {placement}"
-            raise OpsError(what, other_servers(rebuild, placement, offers))
-        if not is_explicit:
-            _choose_another(rebuild, placement, offers)
-            return
-        yield _Advisory(f"{placement} is listed as unavailable, so the order may fail")
-    if rebuild.options.dry_run:
-        yield from _future_shortages(rebuild, types)
+        others = capacity.advice(wanted, account, options)
+        what = f"{wanted} is listed as unavailable"
+        if not stock.exists(wanted, account.server_types):
+            yield _obstacle(Subject.CAPACITY, f"Hetzner does not offer {wanted}", others)
+        elif options.server_type or options.location:
+            yield Check(Subject.CAPACITY, OpsError(f"{what}, so the order may fail"))
+        else:
+            anyway = f"To order it anyway: {options.command(server_type=wanted.server_type)}"
+            error = OpsError(what, others + NEXT_LINE + anyway)
+            yield Check(Subject.CAPACITY, error, blocks=True, sold_out=wanted)
 
-
-def _future_shortages(rebuild: Rebuild, types: Sequence[ServerType]) -> Iterator[OpsError]:
-    cluster = rebuild.settings.cluster
+    if not options.dry_run or scope.to_order:
+        return
+    cluster = facts.settings.cluster
     in_use = {Placement(node.server_type, cluster.location_of(node)) for node in cluster.nodes}
     for placement in sorted(in_use):
-        if not stock.is_available(placement, types):
-            offers = aligned(_offer_rows(rebuild, placement, stock.alternatives(placement, types)))
+        if not stock.is_available(placement, account.server_types):
+            offers = capacity.alternatives(placement, account).values() or ["nothing"]
             what = f"{placement} is unavailable. If a server were lost, you could order:"
-            yield _Advisory("\n           ".join([what, *(offers or ["nothing"])]))
+            yield Check(Subject.CAPACITY, OpsError("\n           ".join([what, *offers])))
 
 
-def _apply_choice(rebuild: Rebuild) -> None:
-    """Apply `--server-type` and `--location` to the missing servers."""
-    options = rebuild.options
-    rebuild.to_order = {
-        name: Placement(options.server_type or old.server_type, options.location or old.location)
-        for name, old in rebuild.to_order.items()
-    }
-    addresses = rebuild.stack.settings.hetzner(optional=True).primary_ips()
-    bound = {(name.rpartition("-")[0], filled(ip.location).name) for name, ip in addresses.items()}
-    rebuild.relocated = [
-        name
-        for name, new in rebuild.to_order.items()
-        if any(node == name and location != new.location for node, location in bound)
-    ]
-
-
-def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> None:
-    """Prompt for an alternative server type or location. Raises OpsError if none is chosen."""
-    options = rebuild.options
-    what = f"{wanted} is listed as unavailable"
-    if offers and sys.stdin.isatty() and not (options.yes or options.dry_run):
-        numbered = dict(enumerate(_offer_rows(rebuild, wanted, offers), start=1))
-        table = aligned([(f"  {number}", *row) for number, row in numbered.items()])
-        question = "\n".join([f"{what}. Choose an alternative:", *table, "  0  none for now"])
-        if number := int(ask(question, one_of("0", *map(str, numbered)))):
-            rebuild.options = replace(options, **offers[number - 1].placement._asdict())
-            _apply_choice(rebuild)
-            return
-    anyway = f"To order it anyway: {rebuild.command(server_type=wanted.server_type)}"
-    raise OpsError(what, f"{other_servers(rebuild, wanted, offers)}\n       {anyway}")
-
-
-def other_servers(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> str:
-    """Return advice on what to order when the `wanted` Hetzner server is unavailable.
-
-    For each alternative in `offers`, it shows the price and the `ops rebuild` command to run.
-    """
-    lines = []
-    for offer, row in zip(offers, aligned(_offer_rows(rebuild, wanted, offers)), strict=True):
-        lines += [row, f"  {rebuild.command(**offer.placement._asdict())}"]
-    return "\n       ".join(lines) or "Hetzner has no alternative now. Rerun the command later"
-
-
-def _offer_rows(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> list[list[str]]:
-    currency = rebuild.stack.settings.hetzner().pricing()["currency"]
-    return [
-        [
-            str(offer.placement),
-            offer.size,
-            f"{currency} {offer.price:.2f} a month",
-            "" if offer.placement.location == wanted.location else "new addresses",
-        ]
-        for offer in offers
-    ]
-
-
-def validate_options(rebuild: Rebuild) -> None:
-    """Raise OpsError if the value of `--server-type` or `--location` is invalid for this stack."""
-    options = rebuild.options
-    cluster = rebuild.settings.cluster
-    nearby = [name for name in ZONES if ZONES[name] == cluster.network_zone]
-    fix = f"to list the alternatives: {rebuild.command(server_type='', location='')}"
-    if options.location not in ("", *nearby):
-        raise OpsError(f"--location must be one of {', '.join(nearby)}", fix)
-    if options.server_type and not re.fullmatch(SERVER_TYPES, options.server_type):
-        raise OpsError("--server-type must be an x86 type with at least 4 GB of memory", fix)
-
-
-_CHECKS: Final[Mapping[str, Check]] = {
-    "Hetzner": _hetzner,
-    "Cloudflare": _cloudflare,
-    "address": _address,
-    "cluster": check_cluster,
-    "downloads": _downloads,
-    "images": images.check,
-    "capacity": _capacity,
-}
-"""The preflight checks by name. Their order matters: later checks use earlier ones' results."""
+def _dangers(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+    found = list(dangers(scope.release))
+    account = facts.vendors.account
+    if account and not account.has_network and facts.has_cluster_in_state:
+        text = (
+            "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
+            "project, the rebuild will create a second cluster that uses the same database"
+        )
+        found.append(Danger(DangerKind.SECOND_CLUSTER, text))
+    for name in scope.to_delete:
+        text = f"the server {name} will be deleted, because it is not in honeydue:cluster.nodes"
+        found.append(Danger(DangerKind.DELETED_RESOURCE, text))
+    for danger in found:
+        fix = ""
+        if danger is found[-1] and not options.allow_danger:
+            fix = ways_to_proceed(facts.situation, scope.release, found, options.command())
+        yield Check(Subject.DANGER, OpsError(danger.text, fix), blocks=not options.allow_danger)

@@ -1,52 +1,54 @@
-"""The steps of a rebuild. After an interruption at any step, the same command completes it.
+"""The steps of a rebuild. Each is data that describes itself and runs itself; plan.py orders them.
 
-    preflight → confirmation → dead nodes out of DNS → firewall → images → state → `pulumi up`
-
-A cluster that has lost its keys or its quorum is recreated: its servers are powered off, and the
-program reinstalls them. No server is deleted, because Hetzner may not have another one.
+After an interruption at any step, the same command completes the rebuild. A cluster that has lost
+its keys or its quorum is recreated on its own servers, because Hetzner may not have others.
 """
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterator, Sequence
-from contextlib import nullcontext, suppress
-from itertools import chain
-from textwrap import indent
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
 from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
 from honeydue import suggest
+from honeydue.clients.cloudflare import Record
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.changes import IMAGES
-from honeydue.config.operation import Deploy, with_skips
+from honeydue.config.cluster import ClusterSettings
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.hetzner import outage, stock
+from honeydue.health import Death
+from honeydue.hetzner import outage
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
 from honeydue.local.waiting import wait_until
-from honeydue.release.planning.dangers import dangers
-from honeydue.release.planning.restore import intended
-from honeydue.release.planning.summary import render
+from honeydue.release.history.history import History
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import Line
 from honeydue.release.verification import smoke_test
-from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
+from ops.pulumi.backend import Exported
 from ops.pulumi.failures import StalePlanError, UpdateError
 from ops.pulumi.stack import Stack
-from ops.rebuild import images, preflight
-from ops.rebuild.plan import Options, Rebuild, describe, write_placements
-from ops.rebuild.preflight import Result
-from ops.release.advice import advising, ways_to_proceed
-from ops.release.apply import progress_in
+from ops.rebuild import capacity, images
+from ops.rebuild.facts import Account
+from ops.rebuild.options import Options
+from ops.rebuild.scope import Scope
+from ops.release.advice import advising
+from ops.release.apply import once_live, progress_in
 from ops.release.restore import finish_rollback
-from ops.terminal import Clock, confirmed, say, url_table, waiting
+from ops.terminal import Clock, paint, say, url_table, waiting
 from ops.vendors import dns, firewall
 from ops.vendors.inventory import SERVER
 from ops.vendors.state import DEPLOYMENT, complete_state, forget
 
+_NODES: Final = "honeydue:cluster.nodes"
 _TIMEOUT_SECONDS: Final = 300.0
 _PHASES: Final = {
     SERVER: "ordering servers",
@@ -59,303 +61,343 @@ Each key is a prefix of the string "<resource type> <resource name>".
 """
 
 
-def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> bool:
-    """Plan, confirm and perform the recovery of a stack that has lost servers, keys or state.
+@dataclass(frozen=True)
+class Context:
+    """What the steps work on."""
 
-    Return False if the operator declines. Raises OpsError if the rebuild is blocked or fails.
-    """
-    say(f"rebuild, on the stack {stack.name}", "bold")
-    history = stack.history()
-    restore = None if options.from_file else intended(history, "rebuild")
-    operation = with_skips(restore or Deploy(action="rebuild"))
-    # The rebuild changes the cluster before the program runs, so the program must inspect it.
-    with stack.draft() as draft, Live(history).running(operation):
-        if restore:  # The file's digests may belong to another build of the same commit.
-            draft.settings.write({IMAGES: None})
-        plan = Rebuild(stack, draft, options, operation, history, reinstall_all)
-        preflight.validate_options(plan)
-        if obstacles := _check_and_show(plan):
-            _protect_users_meanwhile(plan)
-            raise OpsError(
-                "the rebuild cannot start, because these preflight checks failed "
-                f"(see the fixes above): {', '.join(obstacles)}"
+    stack: Stack
+    draft: Stack
+    """The stack with a temporary copy of its settings file, which `pulumi up` will read."""
+    history: History
+    """The history that the plan is based on."""
+    until_the_end: ExitStack
+    clock: Clock
+
+
+class Step(ABC):
+    def describe(self) -> Iterator[Line]:
+        """Yield what the operator must confirm. Bookkeeping needs no line."""
+        yield from ()
+
+    @abstractmethod
+    def run(self, context: Context) -> None:
+        """Perform the step. Raises OpsError."""
+
+
+@dataclass(frozen=True)
+class TakeOutOfDns(Step):
+    dead: Mapping[str, Death]
+    alive: Sequence[str]
+
+    def describe(self) -> Iterator[Line]:
+        for name, death in self.dead.items():
+            yield "DNS", f"{name} will be removed from DNS first: {death}"
+
+    def run(self, context: Context) -> None:
+        dns.take_out(context.stack, self.dead, self.alive)
+        context.stack.changes.append("DNS")
+        say(f"Cloudflare no longer sends users to {', '.join(self.dead)}.")
+
+
+@dataclass(frozen=True)
+class AllowAddress(Step):
+    address: str
+
+    def describe(self) -> Iterator[Line]:
+        yield "firewall", f"this machine's address {self.address} will be allowed"
+
+    def run(self, context: Context) -> None:
+        firewall.allow(context.stack, self.address)
+        allowed = context.stack.settings.get(firewall.API_CIDRS)
+        context.draft.settings.set(firewall.API_CIDRS, allowed)
+
+
+@dataclass(frozen=True)
+class Lock(Step):
+    """Excludes other commands, and checks that nothing has changed since the plan was made."""
+
+    losses: Losses | None
+    force: bool
+    keeps_cluster: bool = True
+
+    def run(self, context: Context) -> None:
+        stack = context.stack
+        if self.keeps_cluster or not self.force:  # A thief could retake a broken lock at once.
+            break_cluster_lock(stack, force=self.force)
+        break_pulumi_lock(stack, force=self.force)
+        if self.keeps_cluster:  # The lock is stored in the cluster.
+            context.until_the_end.enter_context(acquire_lock_if_possible(stack, "rebuild"))
+        stack.backend.clear_cache()
+        if stack.history().revisions != context.history.revisions:
+            raise StalePlanError
+        if self.losses and Losses.of(stack) != self.losses:
+            raise OpsError("the servers have changed since the plan was shown", "rerun the command")
+        context.until_the_end.enter_context(advising(stack))
+
+
+@dataclass(frozen=True)
+class RecordDns(Step):
+    nodes: Sequence[str]
+
+    def run(self, context: Context) -> None:
+        dns.note_parked(context.stack, self.nodes)
+
+
+@dataclass(frozen=True)
+class SavePlacement(Step):
+    """Writes `--server-type` and `--location` to the stack file, for the servers to order."""
+
+    cluster: ClusterSettings
+    nodes: Sequence[str]
+    options: Options
+
+    def run(self, context: Context) -> None:
+        names = [node.name for node in self.cluster.nodes]
+        for settings in (context.stack.settings, context.draft.settings):
+            if not settings.get(_NODES):
+                settings.set(_NODES, [{"name": name} for name in names])
+            for name in self.nodes:
+                node = f"{_NODES}[{names.index(name)}]"
+                if self.options.server_type:
+                    settings.set(f"{node}.serverType", self.options.server_type)
+                if self.options.location:
+                    settings.set(f"{node}.location", self.options.location)
+        say(f"Your choice of servers was written to {context.stack.settings.file.name}. Commit it.")
+
+
+@dataclass(frozen=True)
+class PinImages(Step):
+    """Builds the missing images while the surviving nodes still serve, and pins all digests."""
+
+    release: Plan
+    found: images.Images
+    options: Options
+
+    def describe(self) -> Iterator[Line]:
+        if tagged := ", ".join(self.found.tagged):
+            yield "images", f"{tagged} will use the image tagged with the commit"
+            yield (
+                "",
+                f"If someone else may have pushed that tag: {self.options.command(build=True)}",
             )
-        if options.dry_run:
-            say("The rebuild can proceed. Nothing was changed.", "green")
-            return True
-        if not _confirm(plan):
-            return False
-        _divert_traffic_and_claim_stack(plan)
-        _allow_this_machine(plan)
-        # The lock is stored in the cluster, so it cannot outlast a full rebuild.
-        lock = nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild")
-        with lock, advising(stack):
-            _prepare(plan)
-            _apply(plan)
-    return True
+        if self.found.to_build:
+            yield "images", f"{', '.join(self.found.to_build)} will be built"
+
+    def run(self, context: Context) -> None:
+        digests = self.found.digests
+        if self.found.to_build:
+            digests = images.build_missing(self.release.settings, digests, context.stack.folder)
+        context.draft.settings.write({IMAGES: digests or None})
+        if not self.release.target:
+            context.stack.settings.write({IMAGES: digests or None})
 
 
-def _check_and_show(plan: Rebuild) -> list[str]:
-    """Run the preflight checks, and print the rebuild plan and their results.
+@dataclass(frozen=True)
+class PowerOn(Step):
+    servers: Sequence[str]
 
-    Return the names of the checks that block the rebuild.
-    """
-    results = preflight.run(plan)
-    live = Live(plan.history) if plan.new_address else Live.of(plan.stack)
-    results += _dangers(plan, live)
-    if plan.knows_losses:
-        say(indent(render([*describe(plan, live)]), "  "))
-    say("\npreflight", "bold")
-    say(indent("\n".join(preflight.render(results)), "  ") + "\n")
-    return [*dict.fromkeys(result.check for result in results if result.blocks)]
+    def describe(self) -> Iterator[Line]:
+        yield "power on", ", ".join(self.servers)
 
+    def run(self, context: Context) -> None:
+        hetzner, cluster = context.stack.settings.hetzner(), context.stack.connect()
+        for name, server in hetzner.servers().items():
+            if name in self.servers:
+                context.stack.changes.append(name)
+                hetzner.power(server, "poweron")
 
-def _dangers(plan: Rebuild, live: Live) -> list[Result]:
-    release = plan.release_plan(live)
-    found = [*dangers(release), *preflight.other_dangers(plan)]
-    if plan.options.allow_danger or not found:
-        return [Result("DANGER", OpsError(danger.text)) for danger in found]
-    fixes = [""] * (len(found) - 1) + [ways_to_proceed(plan.stack, release, found, plan.command())]
-    return [
-        Result("DANGER", OpsError(danger.text, fix), blocks=True)
-        for danger, fix in zip(found, fixes, strict=True)
-    ]
+        def problems() -> list[str]:
+            if found := cluster.join_problems(self.servers):
+                return found
+            return [pod for name in self.servers for pod in cluster.unready_pods(name)]
 
-
-def _confirm(plan: Rebuild) -> bool:
-    stack, yes = plan.stack, plan.options.yes
-    if not plan.to_reinstall:
-        return confirmed("Rebuild?", yes=yes)
-    if plan.losses.keys_missing:
-        say(
-            "Is this the right Pulumi backend? If not, stop here, and run `pulumi login`.", "yellow"
-        )
-    say("Users will get errors for about five minutes, and Redis will start empty.")
-    if yes and stack.named:
-        return True
-    if not sys.stdin.isatty():
-        named = "" if stack.named else f" --stack {stack.full_name}"
-        what = (
-            "servers are reinstalled only when you type the stack's name to confirm. "
-            "Without a terminal, pass --yes and --stack"
-        )
-        raise OpsError(what, plan.command(yes=True) + named)
-    return input("To continue, type the stack's name: ").strip() in (stack.name, stack.full_name)
-
-
-# Limiting the outage
-
-
-def _protect_users_meanwhile(plan: Rebuild) -> None:
-    """Offer to take dead nodes out of DNS and the cluster, even though the rebuild is blocked."""
-    options = plan.options
-    if options.dry_run or not plan.dead_nodes:
-        return
-    if not (options.yes or sys.stdin.isatty()):
-        command = plan.command(yes=True)
-        say(f"DNS was not changed. To take dead nodes out of it now: {command}", "yellow")
-        return
-    question = (
-        f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the other nodes running?"
-    )
-    if not confirmed(question, yes=options.yes):
-        return
-    _divert_traffic_and_claim_stack(plan)
-    if plan.knows_losses and not plan.is_full:
-        _keep_the_cluster_usable(plan)
-
-
-def _keep_the_cluster_usable(plan: Rebuild) -> None:
-    if plan.new_address:
-        firewall.allow(plan.stack, plan.new_address)
-    _power_on(plan.stack, plan.losses.off)
-    if plan.stack.is_reachable():
-        for name in plan.losses.lost:  # A singleton cannot move while its node is in the cluster.
-            with waiting(f"Removing {name} from the cluster") as report:
-                remove_lost_node(plan.stack.connect(), name, report)
-
-
-def _divert_traffic_and_claim_stack(plan: Rebuild) -> None:
-    """Take failed nodes out of DNS, check that no other command is running, and update the state.
-
-    DNS is changed before the locks are checked, so that a stale lock cannot prolong the outage.
-    The DNS change is then recorded in Pulumi's state.
-    """
-    stack = plan.stack
-    if plan.knows_losses and Losses.of(stack) != plan.losses:
-        raise OpsError("the servers have changed since the plan was shown", "rerun the command")
-    if dead := plan.dead_nodes:
-        dns.take_out(stack, dead, others={*plan.losses.servers} - {*dead})
-        stack.changes.append("DNS")
-        say(f"Cloudflare no longer sends users to {', '.join(dead)}.")
-    _require_exclusive_access(plan)
-    dns.note_parked(stack, dead)
-
-
-def _require_exclusive_access(plan: Rebuild) -> None:
-    """Remove the locks of killed commands.
-
-    Raises OpsError if another command is running, or has deployed since the plan was shown.
-    """
-    stack, force = plan.stack, plan.options.break_lock
-    if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
-        break_cluster_lock(stack, force=force)
-    break_pulumi_lock(stack, force=force)
-    stack.backend.clear_cache()
-    if stack.history().revisions != plan.history.revisions:
-        raise StalePlanError
-
-
-def _allow_this_machine(plan: Rebuild) -> None:
-    """Allow this machine's IP address through the firewall, if it is not allowed yet.
-
-    Then repeat the preflight checks that need access to the cluster.
-    """
-    if not plan.new_address:
-        return
-    firewall.allow(plan.stack, plan.new_address)
-    plan.draft.settings.set(firewall.API_CIDRS, plan.stack.settings.get(firewall.API_CIDRS))
-    plan.new_address = ""
-    preflight.check_cluster(plan)
-    if plan.unready:
-        _divert_traffic_and_claim_stack(plan)
-    else:
-        _require_exclusive_access(plan)
-    for result in reversed(_dangers(plan, Live.of(plan.stack))):
-        if result.blocks and result.problem:
-            raise result.problem
-
-
-# Before `pulumi up`
-
-
-def _prepare(plan: Rebuild) -> None:
-    stack, draft = plan.stack, plan.draft
-    for target in (stack, draft):
-        write_placements(plan, target)
-    digests = images.build_missing(plan)  # Surviving nodes keep serving during the build.
-    for target in (stack, draft) if plan.uses_the_file else (draft,):
-        target.settings.write({IMAGES: digests or None})
-    if not plan.is_full:
-        _power_on(stack, plan.losses.off)
-    complete_state(draft)
-    if plan.is_full or plan.relocated or plan.to_build:
-        _forget_what_is_replaced(plan)
-    _release_addresses(plan)
-    power_off(stack.settings.hetzner(), plan.to_power_off_first, say)
-
-
-def _power_on(stack: Stack, names: Sequence[str]) -> None:
-    hetzner = stack.settings.hetzner()
-    for name, server in hetzner.servers().items():
-        if name in names:
-            stack.changes.append(name)
-            hetzner.power(server, "poweron")
-
-    def problems() -> list[str]:
-        cluster = stack.connect()
-        return cluster.join_problems(names) or [*chain(*map(cluster.unready_pods, names))]
-
-    if names:
-        with waiting(f"Waiting for {', '.join(names)} to start"):
+        with waiting(f"Waiting for {', '.join(self.servers)} to start"):
             wait_until(problems, _TIMEOUT_SECONDS)
 
 
-def _forget_what_is_replaced(plan: Rebuild) -> None:
-    """Remove from Pulumi's state the resources that the rebuild will recreate.
+@dataclass(frozen=True)
+class RemoveNodes(Step):
+    """Removes nodes without a server from the cluster, and with them their pods."""
 
-    This happens before any server is powered off, so that no command tries to use the discarded
-    cluster if the rebuild is interrupted.
+    nodes: Sequence[str]
+
+    def describe(self) -> Iterator[Line]:
+        yield "cluster", f"{', '.join(self.nodes)} will be removed from Kubernetes"
+
+    def run(self, context: Context) -> None:
+        for name in self.nodes:
+            with waiting(f"Removing {name} from the cluster") as report:
+                remove_lost_node(context.stack.connect(), name, report)
+
+
+@dataclass(frozen=True)
+class CompleteState(Step):
+    def run(self, context: Context) -> None:
+        complete_state(context.draft)
+
+
+@dataclass(frozen=True)
+class ForgetBuilds(Step):
+    """Removes the build commands from the state, because their outputs refer to lost images."""
+
+    settings: Settings
+
+    def run(self, context: Context) -> None:
+        with _editing_the_state(context.stack) as state:
+            forget(state, names=[f"Command::release{end}" for end in build_groups(self.settings)])
+
+
+@dataclass(frozen=True)
+class DeleteIpv6Records(Step):
+    """Deletes the AAAA records of version 3.1, which Pulumi cannot do after a loss of its state."""
+
+    records: Sequence[Record]
+
+    def describe(self) -> Iterator[Line]:
+        yield "DNS", "this stack's AAAA records will be deleted, because they are no longer used"
+
+    def run(self, context: Context) -> None:
+        cloudflare = context.stack.settings.cloudflare()
+        for record in self.records:
+            cloudflare.delete(record)
+
+
+@dataclass(frozen=True)
+class DiscardCluster(Step):
+    """Marks the cluster as discarded, which makes the program reinstall its `servers`.
+
+    This precedes `PowerOff`, so that no command uses the old cluster after an interruption.
     """
-    state = plan.stack.backend.export()
-    forget(state, names=_old_addresses(plan))
-    if plan.to_build:  # The build commands' outputs refer to images that no longer exist.
-        forget(state, names=[f"Command::release{end}" for end in build_groups(plan.settings)])
-    if plan.is_full:
-        forget(state, "kubernetes:", *(KEYS if plan.replaces_keys else ()))
-        outputs = {ROOT: {}, outage.NODES: {outage.DISCARDED: True}}
-        for entry in state["resources"]:
-            if entry["type"] in outputs:
-                entry["outputs"] = outputs[entry["type"]]
-    plan.stack.backend.replace_state(state)
-    plan.stack.changes.append("the state")
+
+    servers: Sequence[str]
+    replaces_keys: bool
+
+    def describe(self) -> Iterator[Line]:
+        for name in self.servers:
+            yield "reinstall", paint(f"{name}, which erases its disk", "red")
+        if self.replaces_keys:
+            yield "keys", "will be replaced"
+
+    def run(self, context: Context) -> None:
+        with _editing_the_state(context.stack) as state:
+            forget(state, "kubernetes:")
+            if self.replaces_keys:
+                forget(state, *KEYS)
+            outputs = {ROOT: {}, outage.NODES: {outage.DISCARDED: True}}
+            for entry in state["resources"]:
+                if entry["type"] in outputs:
+                    entry["outputs"] = outputs[entry["type"]]
 
 
-def _old_addresses(plan: Rebuild) -> list[str]:
-    return [f"{node}-{family}" for node in plan.relocated for family in ("ipv4", "ipv6")]
+@dataclass(frozen=True)
+class ReleaseAddresses(Step):
+    """Deletes the primary IPs of nodes that change location, so that new ones get their names."""
+
+    nodes: Sequence[str]
+
+    def describe(self) -> Iterator[Line]:
+        yield "addresses", f"{', '.join(self.nodes)} will get new addresses"
+
+    def run(self, context: Context) -> None:
+        names = [name for node in self.nodes for name in capacity.addresses_of(node)]
+        with _editing_the_state(context.stack) as state:
+            forget(state, names=names)
+        hetzner = context.stack.settings.hetzner()
+        for name in names:
+            if not (address := hetzner.primary_ip(name)):
+                continue
+            try:
+                hetzner.delete_primary_ip(address)
+            except OpsError as error:  # Its location may be down.
+                retired = f"retired-{address.id}"
+                hetzner.rename_primary_ip(address, retired)
+                say(f"{error.what}. Delete the primary IP {retired} later, at {CONSOLE}", "yellow")
 
 
-def _release_addresses(plan: Rebuild) -> None:
-    """Delete the Hetzner Primary IPs of the nodes that are moving to another location.
+@dataclass(frozen=True)
+class PowerOff(Step):
+    servers: Sequence[str]
 
-    A primary IP cannot change location, so Pulumi will create a new one with the same name. Names
-    must be unique, so the old IP is deleted first, or renamed if it cannot be deleted.
-    """
-    hetzner = plan.stack.settings.hetzner()
-    for name in _old_addresses(plan):
-        if not (address := hetzner.primary_ip(name)):
-            continue
+    def describe(self) -> Iterator[Line]:
+        yield "power off", paint(", ".join(self.servers), "red")
+
+    def run(self, context: Context) -> None:
+        power_off(context.stack.settings.hetzner(), self.servers, say)
+
+
+@dataclass(frozen=True)
+class Update(Step):
+    """Runs `pulumi up`, which orders, reinstalls and deletes servers, and applies the release."""
+
+    scope: Scope
+    account: Account
+    options: Options
+    summary: Sequence[Line]
+
+    def describe(self) -> Iterator[Line]:
+        for name, placement in self.scope.to_order.items():
+            yield "order", f"{name}: {placement}"
+        for name in self.scope.to_delete:
+            yield "delete", paint(f"{name}, which is not in {_NODES}", "red")
+        yield from self.summary
+
+    def run(self, context: Context) -> None:
+        stack, engine = context.stack, context.draft.engine
+
+        def show(event: EngineEvent) -> None:
+            for phase in _phases_in(event):
+                context.clock.say_once(phase)
+            if line := progress_in(event):
+                report(line)
+
+        say(f"Pulumi's log: {engine.log}")
+        if self.scope.to_reinstall:
+            context.clock.say_once("reinstalling servers")
         try:
-            hetzner.delete_primary_ip(address)
-        except OpsError as error:  # Its location may be down.
-            retired = f"retired-{address.id}"
-            hetzner.rename_primary_ip(address, retired)
-            say(f"{error.what}. Delete the primary IP {retired} later, at {CONSOLE}", "yellow")
+            with (
+                once_live(stack, lambda: finish_rollback(stack, context.history)),
+                waiting("Running `pulumi up`") as report,
+            ):
+                engine.up(message="rebuild", on_event=show, quiet=True)
+        except UpdateError as error:
+            raise OpsError(error.what, self._other_servers(stack, error) or error.fix) from None
+
+    def _other_servers(self, stack: Stack, error: UpdateError) -> str:
+        """List alternatives if an order has failed, which can happen to a type that is in stock."""
+        hetzner = stack.settings.hetzner()
+        for name, placement in self.scope.to_order.items():
+            with suppress(OpsError):
+                if error.urn.endswith(f"Server::{name}") and not hetzner.server(name):
+                    account = replace(self.account, server_types=hetzner.server_types())
+                    return capacity.advice(placement, account, self.options)
+        return ""
 
 
-# `pulumi up`
+@dataclass(frozen=True)
+class CheckHealth(Step):
+    settings: Settings
+    has_new_kubeconfig: bool
+
+    def run(self, context: Context) -> None:
+        stack = context.stack
+        context.clock.say_once("checking the public URLs")
+        results = smoke_test.check_urls(self.settings.services, timeout=_TIMEOUT_SECONDS)
+        say(url_table(results))
+        if self.has_new_kubeconfig:
+            say(f"Your kubeconfig is out of date. To get the new one: {suggest.make('kubeconfig')}")
+        problems = list(stack.connect().join_problems(stack.outputs()["nodes"]))
+        problems += [f"{result.url}: {result.error}" for result in results if result.error]
+        if problems:
+            raise OpsError("; ".join(problems))
+        context.clock.say_once("production is serving again", "green")
 
 
-def _apply(plan: Rebuild) -> None:
-    """Run `pulumi up`, and wait until the application's public URLs respond successfully."""
-    clock = Clock()
-
-    def show(event: EngineEvent) -> None:
-        for phase in _phases_in(event):
-            clock.say_once(phase)
-        if line := progress_in(event):
-            report(line)
-
-    say(f"Pulumi's log: {plan.draft.engine.log}")
-    if plan.to_reinstall:
-        clock.say_once("reinstalling servers")
-    try:
-        with waiting("Running `pulumi up`") as report:
-            plan.draft.engine.up(message="rebuild", on_event=show, quiet=True)
-    except UpdateError as error:
-        raise OpsError(error.what, _other_servers(plan, error) or error.fix) from None
-    finish_rollback(plan.stack, plan.history)
-    clock.say_once("checking the public URLs")
-    _require_healthy(plan)
-    clock.say_once("production is serving again", "green")
-    if plan.replaces_keys or plan.relocated:
-        say(f"Your kubeconfig is out of date. To get the new one: {suggest.make('kubeconfig')}")
-    if plan.to_order and (plan.options.server_type or plan.options.location):
-        say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
-
-
-def _other_servers(plan: Rebuild, error: UpdateError) -> str:
-    """Suggest other server types and locations if Hetzner failed to create a server, or return "".
-
-    That can happen even when the server is listed as in stock.
-    """
-    hetzner = plan.stack.settings.hetzner()
-    for name, placement in plan.to_order.items():
-        with suppress(OpsError):
-            if error.urn.endswith(f"Server::{name}") and not hetzner.server(name):
-                offers = stock.alternatives(placement, hetzner.server_types())
-                return preflight.other_servers(plan, placement, offers)
-    return ""
-
-
-def _require_healthy(plan: Rebuild) -> None:
-    responses = smoke_test.check_urls(plan.settings.services, timeout=_TIMEOUT_SECONDS)
-    say(url_table(responses))
-    problems = plan.stack.connect().join_problems(plan.stack.outputs()["nodes"])
-    fix = suggest.ops(f"nodes replace {plan.unready[0]}" if problems and plan.unready else "status")
-    problems += [f"{one.url}: {one.error}" for one in responses if one.error]
-    if problems:
-        raise OpsError("; ".join(problems), fix)
+@contextmanager
+def _editing_the_state(stack: Stack) -> Iterator[Exported]:
+    state = stack.backend.export()
+    yield state
+    stack.backend.replace_state(state)
+    stack.changes.append("the state")
 
 
 def _phases_in(event: EngineEvent) -> Iterator[str]:

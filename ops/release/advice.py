@@ -8,18 +8,26 @@ from contextlib import contextmanager, suppress
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import suggest
-from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose
+from honeydue.diagnostics.diagnosis import Kind, Objects, diagnose
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.history import CI
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger
-from honeydue.release.planning.next_steps import next_steps, safer_steps
+from honeydue.release.planning.next_steps import (
+    Situation,
+    Track,
+    next_steps,
+    render_tracks,
+    safer_steps,
+    without_the_image,
+)
 from honeydue.release.planning.plan import Plan
-from ops.cluster import losses
+from ops.cluster import survey
 from ops.cluster.live import Live
 from ops.pulumi.stack import Stack
 from ops.terminal import say
+from ops.vendors.images import lost_digests
 
 
 def require_consent(
@@ -33,12 +41,20 @@ def require_consent(
         say(f"DANGER: {danger.text}", "red")
     if found and not allowed:
         what = "nothing was changed: the changes marked DANGER need your approval"
-        raise OpsError(what, ways_to_proceed(stack, plan, found, command))
+        situation = Live(plan.history).situation(stack)
+        raise OpsError(what, ways_to_proceed(situation, plan, found, command))
 
 
-def ways_to_proceed(stack: Stack, plan: Plan, found: Sequence[Danger], command: str) -> str:
+def require_images(stack: Stack, live: Live, rollback: Plan) -> None:
+    """Raise OpsError if the registry has lost an image that this rollback needs."""
+    if rollback.needs_any_of(lost_digests(rollback.settings, [rollback.release])):
+        what = f"nothing was rolled back: the registry has lost an image of {rollback.target}"
+        raise OpsError(what, without_the_image(live.situation(stack), rollback).render())
+
+
+def ways_to_proceed(situation: Situation, plan: Plan, found: Sequence[Danger], command: str) -> str:
     """List the safer alternatives to a refused command, and then the command with consent."""
-    safer = safer_steps(Live(plan.history).situation(stack), plan, found, command)
+    safer = safer_steps(situation, plan, found, command)
     anyway = Step("to proceed anyway", f"{command} --allow-danger")
     if plan.origin.directory == CI:
         anyway = Step('to proceed anyway, run the workflow with "Accept the changes" selected')
@@ -51,35 +67,33 @@ def advising(stack: Stack) -> Iterator[None]:
     try:
         yield
     except OpsError as error:
-        cause, advice = current_advice(stack)
+        tracks = current_advice(stack)
         # The advice for a pod that cannot start repeats the error's fix, and checks it first.
-        fix = advice.render(after="" if cause and cause.kind is Kind.POD else error.fix)
+        is_repeated = any(track.cause.kind is Kind.POD for track in tracks)
+        fix = render_tracks(tracks, "" if is_repeated else error.fix)
         raise OpsError(error.what, fix or suggest.ops("status")) from None
     except KeyboardInterrupt:
         say("Interrupted.")
-        _, advice = current_advice(stack)
-        say(f"  fix: {advice.render() or 'to continue, rerun the command'}")
+        say(f"  fix: {render_tracks(current_advice(stack)) or 'to continue, rerun the command'}")
         raise
 
 
 @waiting_for("the current state of production")
-def current_advice(stack: Stack) -> tuple[Finding | None, Advice]:
+def current_advice(stack: Stack) -> list[Track]:
     """Return the result of `next_steps` for production as it is now.
 
-    Unlike `ops status`, this checks only the history, drift, servers and pods.
+    Unlike `ops status`, this checks only the history, drift, nodes and pods.
     """
     stack.clear_cache()
     try:
-        situation = Live.of(stack).situation(stack, [*_findings(stack)])
+        nodes = survey.take_survey(stack)
+        live = Live(stack.history()) if nodes.cluster_error else Live.of(stack)
     except OpsError:  # The state is unreachable.
-        return None, Advice([Step("to find the next step", suggest.ops("status"))])
-    return next_steps(situation)
-
-
-def _findings(stack: Stack) -> Iterator[Finding]:
-    with suppress(OpsError):
-        yield from losses.findings(stack, losses.Losses.of(stack))
-    with suppress(OpsError):
-        cluster = stack.connect()
-        pods, events = cluster.all(Pod), cluster.all(Event)
-        yield from diagnose(Objects(nodes=cluster.all(Node), pods=pods, events=events))
+        return []
+    found = list(survey.findings(stack, nodes))
+    if not nodes.cluster_error:
+        with suppress(OpsError):
+            cluster = stack.connect()
+            pods, events = cluster.all(Pod), cluster.all(Event)
+            found += diagnose(Objects(nodes=cluster.all(Node), pods=pods, events=events))
+    return next_steps(live.situation_with(stack, nodes, found))

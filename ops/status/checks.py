@@ -37,7 +37,7 @@ from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
 from honeydue.release.planning.dangers import missed_changes
-from ops.cluster import losses, old_cluster
+from ops.cluster import old_cluster, survey
 from ops.pulumi.backend import Update
 from ops.status import alerts, schedules, usage
 from ops.status.snapshot import Snapshot, Source
@@ -81,14 +81,14 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
     if not snapshot.state:
         return
-    found = [*losses.findings(snapshot.stack, snapshot.losses or losses.Losses())]
+    found = list(survey.findings(snapshot.stack, snapshot.survey))
     yield from found
     if not found and (error := snapshot.errors.get(Source.CLUSTER)):
         yield _unreachable_cluster(snapshot, error)
 
 
 def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
-    cause = "its servers are running" if snapshot.losses else ""
+    cause = "" if snapshot.survey.hetzner_error else "its servers are running"
     fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
     if address := firewall.blocked_address(snapshot.stack):
         cause = f"the firewall does not allow this machine ({address})"
@@ -204,21 +204,10 @@ def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix, kind=Kind.NODE)
 
 
-def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    lost = snapshot.losses
+def _cordoned_nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     in_maintenance = snapshot.maintenance.steps if snapshot.maintenance else ()
     for node in snapshot.nodes:
-        if node.name in in_maintenance:
-            continue
-        if node.problem and not lost:
-            cause = "could not check with Hetzner whether its server exists"
-            fix = f"to take it out of DNS: {suggest.ops('rebuild')}"
-            yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
-        elif node.problem and lost and node.name not in (*lost.lost, *lost.off):
-            cause = "its server is running, but K3s is not working on it"
-            fix = suggest.ops(f"nodes replace {node.name}")
-            yield Finding(node.name, "unhealthy", node.problem, cause, fix, kind=Kind.NODE)
-        elif node.cordoned:
+        if node.cordoned and not node.problem and node.name not in in_maintenance:
             fix = f"kubectl uncordon {node.name}"
             cause = "no new pods will be scheduled on it"
             yield Finding(node.name, "cordoned", "", cause, fix, critical=False)
@@ -354,6 +343,8 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     planned = _records_of_ready_nodes(snapshot)
     if not planned or snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
         return
+    if snapshot.history.interrupted_rebuild:  # It will put its nodes back.
+        return
     zone = snapshot.stack.settings.cloudflare(optional=True)
     try:
         names = {record.id: record.name for record in zone.records()}
@@ -368,6 +359,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
     """Return the expected name of each healthy node's DNS records, by Cloudflare record ID."""
     down = {node.name for node in snapshot.nodes if node.problem}
+    down.update(snapshot.survey.losses.replaced)
     return {
         entry["id"]: public_name(entry["inputs"])
         for entry in snapshot.resources
@@ -433,7 +425,7 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
 }
 CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
     "the maintenance": _maintenance,
-    "nodes": _nodes,
+    "nodes": _cordoned_nodes,
     "DNS": _records,
     "objects": _drift,
     "`ops run` pods": _one_off_pods,

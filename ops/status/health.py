@@ -24,7 +24,7 @@ from honeydue.diagnostics.diagnosis import Fact, Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import NEXT_LINE
-from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revision
+from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revisions
 from ops.cluster.live import Live
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
@@ -64,7 +64,7 @@ def read(stack: Stack) -> Status:
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     found = [line for line in lines if isinstance(line, Finding)]
-    situation = Live(snapshot.history).situation(stack, found)
+    situation = Live(snapshot.history).situation_with(stack, snapshot.survey, found)
     is_busy = bool(snapshot.running_command)
     findings = with_advice(replace(situation, drifts=snapshot.drifts, is_busy=is_busy))
     facts = [line for line in lines if isinstance(line, Fact)]
@@ -100,21 +100,27 @@ def _run_checks(snapshot: Snapshot) -> list[Line]:
 
 
 def with_advice(situation: Situation) -> list[Finding]:
-    """Return the findings in the order to read them, with the next steps as the root cause's fix.
+    """Return the findings in the order to read them, with the next steps as their causes' fixes.
 
-    While a server or a node is down, the fixes of individual pods are omitted.
+    While a server or a node is down, the fixes of other nodes and pods are omitted.
     """
-    cause, advice = next_steps(situation)
-    findings = [*unfinished_revision(situation), *situation.findings]
-    others = sorted((one for one in findings if one != cause), key=_urgency)
-    if not cause:
-        return others
-    if cause.kind <= Kind.NODE:
-        others = [replace(one, fix="") if one.kind is Kind.POD else one for one in others]
-    first = replace(cause, fix=advice.render())
-    if cause.critical or cause.kind is Kind.UNFINISHED:
-        return [first, *others]
-    return sorted([first, *others], key=_urgency)
+    tracks = next_steps(situation)
+    causes = [track.cause for track in tracks]
+    has_node_problem = any(cause.kind <= Kind.NODE for cause in causes)
+    unfinished = list(unfinished_revisions(situation))
+    first, others = [], []
+    for cause, advice in tracks:
+        advised = replace(cause, fix=advice.render())
+        if cause.critical or cause.kind <= Kind.UNFINISHED:
+            first.append(advised)
+        else:
+            others.append(advised)
+    for finding in (*unfinished, *situation.findings):
+        if finding in causes:
+            continue
+        must_wait = has_node_problem and finding.kind in (Kind.NODE, Kind.POD)
+        others.append(replace(finding, fix="") if must_wait else finding)
+    return first + sorted(others, key=_urgency)
 
 
 def _urgency(finding: Finding) -> tuple[bool, bool, Kind]:

@@ -27,8 +27,8 @@ from honeydue.release.drift import detection
 from honeydue.release.history.history import History
 from honeydue.release.verification import smoke_test
 from ops.cluster import old_cluster
-from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
+from ops.cluster.survey import Survey, take_survey
 from ops.pulumi.backend import Update
 from ops.pulumi.stack import Stack
 
@@ -55,7 +55,7 @@ class Snapshot:
     updates: Sequence[Update] = ()
     """The stack's latest Pulumi operations, such as updates and refreshes, newest first."""
     url_results: Sequence[urls.UrlResult] = ()
-    losses: Losses | None = None
+    survey: Survey = field(default_factory=Survey)
     cluster: Cluster | None = None
     objects: Objects = field(default_factory=Objects)
     drifts: Sequence[detection.Drift] = ()
@@ -100,21 +100,23 @@ def take_snapshot(stack: Stack) -> Snapshot:
             snapshot.updates = history.result()
         url_results = pool.submit(smoke_test.check_urls, snapshot.services)
         if snapshot.state:
-            losses = pool.submit(Losses.of, stack)
+            snapshot.survey = take_survey(stack)
+            if snapshot.survey.hetzner_error:
+                snapshot.errors[Source.HETZNER] = snapshot.survey.hetzner_error
             with snapshot.reading(Source.CLUSTER):
                 _read_cluster(snapshot, stack.connect())
-            with snapshot.reading(Source.HETZNER):
-                snapshot.losses = losses.result()
         snapshot.url_results = url_results.result()
     return snapshot
 
 
 def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
+    if snapshot.survey.cluster_error:
+        raise snapshot.survey.cluster_error
     missing = {
         name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
         for name in snapshot.stack.outputs()["nodes"]
     }
-    snapshot.nodes = [*(missing | cluster.nodes()).values()]
+    snapshot.nodes = list({**missing, **snapshot.survey.nodes}.values())
     snapshot.objects = _read_objects(cluster)
     own = filter(in_app_namespace, snapshot.objects.deployments)
     snapshot.history = snapshot.history.with_live(rollout.live_revisions(own))

@@ -7,10 +7,9 @@ stays valid, and `pulumi up` can restore the name.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from honeydue.clients.cloudflare import (
-    CREATED_BY,
     Record,
     is_parked,
     node_of_record,
@@ -33,25 +32,37 @@ def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
     cloudflare.rename((one, name_of(one)) for one in records if one.name != name_of(one))
 
 
-def take_out(stack: Stack, dead: Collection[str], *, others: Collection[str]) -> None:
-    """Stop traffic to the `dead` nodes, without leaving DNS empty. Raises OpsError.
+def renames_to_take_out(
+    records: Sequence[Record], dead: Collection[str], alive: Collection[str]
+) -> list[tuple[Record, str]]:
+    """Return the renames that stop traffic to the `dead` nodes, and leave no host without a record.
 
-    `others` are the remaining nodes. If all of them are out of DNS, they are all put back.
-    Otherwise their records are unchanged, because a node that was taken out earlier may also be
-    down. All records change in one transaction.
+    A live node that is out of DNS is put back only if the host would otherwise have no record,
+    because that node may be in maintenance.
     """
-    records = _records_of(stack, [*dead, *others])
-    remaining = [one for one in records if node_of_record(one) in others]
-    to_restore = remaining if all(map(is_parked, remaining)) else []
-    to_park = [one for one in records if node_of_record(one) in dead and not is_parked(one)]
-    renames = [(one, public_name(one)) for one in to_restore]
-    renames += [(one, parked_name(one)) for one in to_park]
-    stack.settings.cloudflare().rename(renames)
+    renames: list[tuple[Record, str]] = []
+    for host in sorted(set(map(public_name, records))):
+        own = [record for record in records if public_name(record) == host]
+        remaining = [record for record in own if node_of_record(record) in alive]
+        if not remaining:
+            continue
+        if all(map(is_parked, remaining)):
+            renames += [(record, host) for record in remaining]
+        for record in own:
+            if node_of_record(record) in dead and not is_parked(record):
+                renames.append((record, parked_name(record)))
+    return renames
+
+
+def take_out(stack: Stack, dead: Collection[str], alive: Collection[str]) -> None:
+    """Stop traffic to the `dead` nodes, in one transaction. Raises OpsError."""
+    cloudflare = stack.settings.cloudflare()
+    cloudflare.rename(renames_to_take_out(cloudflare.records_of_stack(stack.name), dead, alive))
 
 
 def _records_of(stack: Stack, nodes: Collection[str]) -> list[Record]:
-    comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
-    return [one for one in stack.settings.cloudflare().records() if one.comment in comments]
+    records = stack.settings.cloudflare().records_of_stack(stack.name)
+    return [record for record in records if node_of_record(record) in nodes]
 
 
 def note_parked(stack: Stack, nodes: Collection[str]) -> None:
@@ -59,8 +70,6 @@ def note_parked(stack: Stack, nodes: Collection[str]) -> None:
 
     Later Pulumi updates then keep these nodes out of DNS.
     """
-    if not nodes:
-        return
     state = stack.backend.export()
     records = [
         entry

@@ -1,8 +1,9 @@
-"""Finds deployed images that are missing from the registry."""
+"""Finds images that are missing from the registry."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -11,9 +12,17 @@ from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.clients.kubernetes.client import path
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.registry import RegistryError
+from honeydue.clients.registry import RegistryError, read_only_credentials
+from honeydue.config.messages import SettingsError
+from honeydue.config.parsing import parse
+from honeydue.config.settings import Settings
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import UnreachableError
+from honeydue.local.threads import map_concurrently
+from honeydue.local.waiting import waiting_for
+from honeydue.release.history.history import History
+from honeydue.release.history.release import Release
+from honeydue.release.planning import restore
 from ops.pulumi.stack import Stack
 
 _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
@@ -35,3 +44,36 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
             f"could not check whether {credentials.server} has the deployed images: {error}",
             "running pods are not affected; see docs/book/08-registry-and-images.md",
         ) from None
+
+
+@waiting_for("the registry")
+def lost_digests(settings: Settings, releases: Iterable[Release]) -> set[str]:
+    """Return the digests of these releases' built images that the registry no longer has.
+
+    If the registry is unavailable, return none, because the nodes may have the images cached.
+    """
+    if not (credentials := read_only_credentials(settings)):
+        return set()
+    images = {
+        f"{settings.image_prefix}-{name}@{release.images[name]}"
+        for release in releases
+        for name in release.commits
+    }
+    try:
+        present = map_concurrently(replace(credentials, timeout=OPTIONAL_SECONDS).has, images)
+    except RegistryError:
+        return set()
+    return {image.partition("@")[2] for image, has in zip(images, present, strict=True) if not has}
+
+
+def lost_for_a_rollback(stack: str, history: History) -> set[str]:
+    """Return the `lost_digests` of the releases that `next_steps` may suggest restoring."""
+    if not (history.deployed and history.intended):
+        return set()
+    try:
+        settings = parse(stack, history.config)
+    except SettingsError:
+        return set()
+    candidates = [history.deployed, history.intended]
+    candidates += restore.earlier(history, history.deployed)[:2]
+    return lost_digests(settings, history.releases_of(candidates))

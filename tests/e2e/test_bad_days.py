@@ -190,7 +190,7 @@ def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_liste
     else:
         sold_out(day)
         _, unconfirmed = day.paste(REBUILD.replace(" --yes", ""))
-        assert f"out of it now: {REBUILD}\n" in unconfirmed
+        assert f"these steps now: {REBUILD}\n" in unconfirmed
         assert in_dns(operator) == {*NODES}
     code, text = day.paste(REBUILD)
     assert (code, "a month" in text, len(operator.servers())) == (4, True, 2)
@@ -233,7 +233,7 @@ def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     before = operator.settings(), operator.fake_state("hcloud"), operator.fake_state("cloudflare")
     code, text = day.paste("ops rebuild --dry-run --yes")
     assert code == 1
-    assert re.findall(r"(\w+) +ok\n", text) == ["Cloudflare", "cluster"]
+    assert re.findall(r"(\w+) +ok\n", text) == ["Cloudflare"]
     assert re.search(r"unable to pull \S+/redis", text)
     assert before == (operator.settings(), *map(operator.fake_state, ("hcloud", "cloudflare")))
 

@@ -21,10 +21,13 @@ from rehearsal.database import Postgres
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.tools.binaries import traefik_drops_queries
 from tests.e2e.alerts import shorten_the_interval, wait_for_ping
+from tests.e2e.outages import unreachable
 from tests.support import sampling
 from tests.support.actions import (
+    DEPLOY,
     PSQL,
     SET,
+    available,
     objects,
     output_of,
     paste,
@@ -171,20 +174,41 @@ def test_replacing_the_node_of_redis_loses_no_request_and_no_key(
     assert operator.ready_nodes() == NODES
 
 
-def test_a_lost_server_raises_an_alert_whose_fix_restores_the_deployed_release(
+def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_down(
+    operator: Operator, user: User
+) -> None:
+    pods = templates(operator)
+    operator.behave("api", "answers-500")
+    output_of(operator, *DEPLOY, "--no-verify", "--no-backup")
+    node = node_of(operator, "worker")
+    operator.rehearsal("lose", "server", node)
+    wait_for_ping(operator, f"{node}: down", "ops rebuild", f"{API} → {node}.{API}")
+    user.soon(lambda: available(operator, "worker") == available(operator, "redis") == 1)
+
+    with unreachable(operator, "Hetzner"):
+        assert user.statuses(30, path="/api/tasks/") == {500}
+        status = output_of(operator, *OPS, "status", code=1)
+        assert re.findall(r"(?m)^ +fix +(.*)", status)[:2] == ["ops rebuild", "ops rollback"]
+        output_of(operator, *OPS, "rebuild", "--yes", code=4)
+        output_of(operator, *OPS, "rollback", "--yes")
+    assert set(operator.nodes_in_dns()) == set(NODES) - {node}
+    assert (templates(operator), available(operator, "worker")) == (pods, 1)
+    user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
+
+
+def test_the_lost_server_is_replaced_and_gets_the_deployed_release(
     operator: Operator, user: User
 ) -> None:
     """The stack file has a bad commit that never ran, and the registry has lost an image."""
-    before, pods = operator.servers(), templates(operator)
+    survivors, addresses, pods = operator.servers(), operator.output("nodes"), templates(operator)
     commit = operator.settings()["honeydue:release"]
     repository = images.fake_registry(Home(operator.home)) / "honeydue-api"
-    operator.rehearsal("lose", "server", NODES[0])
     set_commit(operator, "api", "crashes")
     shutil.rmtree(repository)
 
-    alert = wait_for_ping(operator, f"{NODES[0]}: down", "ops rebuild")
-    paste(operator, "ops .*", re.findall("fix: (.*rebuild.*)", alert)[0])
-    assert operator.new_since(before) == {NODES[0]}
+    output_of(operator, *OPS, "rebuild", "--yes")
+    assert survivors.items() < operator.servers().items()
+    assert operator.output("nodes") == addresses
     assert (templates(operator), (repository / commit).exists()) == (pods, True)
     assert_fully_serving(operator, user)
     operator.must(*SET, "honeydue:release", commit)

@@ -17,8 +17,10 @@ import hypothesis
 import pytest
 from hypothesis import strategies
 
+from honeydue.diagnostics.diagnosis import Kind
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import DangerKind, dangers
+from honeydue.release.planning.next_steps import WAIT_FOR_HETZNER, Track
 from honeydue.release.planning.summary import summarize
 from tests.support import sampling
 from tests.support import world as simulation
@@ -79,6 +81,7 @@ class Checked(World):
     unseen: tuple[tuple[str, str, Any], ...] = ()
     """(clone, setting, old value) for each change by the other clone since this one last ran."""
     runs: int = 0
+    is_rebuilding: bool = False
     last: Result | None = None
 
     @property
@@ -104,7 +107,9 @@ class Checked(World):
         check_history(before, self)
         ends_a_rollback = before.used and before.intended != before.deployed and not self.tried
         is_a_release = re.search("(ops deploy|ops rollback|pulumi up)[^&]*$", line)
-        if not result.code and (is_a_release or ends_a_rollback):
+        is_live = "503" in result.text and "rollback failed too" not in result.text
+        assert not is_live or "is live" in result.text, "a failed cleanup hides no release"
+        if (is_live or not result.code) and (is_a_release or ends_a_rollback):
             again = self.production.plan(self.files[clone])
             assert not any([again.deploys, again.migrations, again.restarts]), "7: nothing is left"
         return result
@@ -224,6 +229,7 @@ def record(world: Checked, run: Run, new: Values) -> None:
     if world.used:
         note_unseen(world, run)
     world.runs += 1
+    world.is_rebuilding = run.words[1] == "rebuild" and run.end in ("is killed", "times out")
     world.infrastructure = values(config, INFRASTRUCTURE)
     if deploys and run.words[1] == "rollback":
         world.rolled_back |= {world.deployed[COMMIT], *world.suspects} - {new[COMMIT]}
@@ -278,16 +284,31 @@ def follow_advice(start: Checked) -> None:
     )
     for line in printed[-1:] if start.clone == "laptop" and start.has_servers else ():
         take(start.copy(), Step("", line), is_first=True)
-    for _ in range(4):
-        advice = world.advice()
+    for _ in range(6):
+        tracks = world.tracks()
+        check_tracks(world, tracks)
+        possible = [track.advice for track in tracks if track.cause.fix != WAIT_FOR_HETZNER]
+        if world.is_hetzner_down and not (possible and world.has_servers):
+            world.is_hetzner_down = False  # The operator has nothing to do but wait.
+            continue
+        advice = possible[0] if possible else Advice()
         check_data_loss(world, advice)
         if not advice.steps:
+            assert not world.dead_node, "9: healthy"
             assert not [*world.pod_findings(), *world.production.drifts, *world.tried], "9: healthy"
             return None
         if advice.is_decision or " logs " in advice.steps[0].command:
             return check_decision(world, advice)
         take(world, advice.steps[0], is_first=True)
-    pytest.fail(f"9: the advice does not end: {world.advice()}")
+    pytest.fail(f"9: the advice does not end: {world.tracks()}")
+
+
+def check_tracks(world: Checked, tracks: Sequence[Track]) -> None:
+    if world.has_servers and any(world.pod_findings()):
+        assert tracks[-1].cause.kind > Kind.NODE, "13: a node hides the release"
+    if world.is_rebuilding and not world.is_hetzner_down:
+        steps = tracks[0].advice.steps
+        assert any("ops rebuild" in step.command for step in steps), "15: it is resumed"
 
 
 def take(world: Checked, step: Step, *, is_first: bool) -> None:
@@ -298,8 +319,13 @@ def take(world: Checked, step: Step, *, is_first: bool) -> None:
         *world.observers,
         lambda _, run: started.append(values(run.plan.settings.config)),
     ]
+    had_a_dead_node_in_dns = world.dead_node and world.is_dead_node_in_dns
     result = world.run(step.command)
     world.observers.pop()
+    if had_a_dead_node_in_dns and "ops rebuild" in step.command:
+        assert not world.is_dead_node_in_dns, "12: it leaves DNS"
+        if world.is_hetzner_down:
+            return
     assert started or not result.code, f"9: `{step.command}` was refused:\n{result.text}"
     if not is_first:
         return
@@ -319,9 +345,9 @@ def check_decision(world: Checked, advice: Advice) -> None:
     has_edits = any(step.purpose.startswith("or first remove") for step in advice.steps)
     is_unexplained = not (world.tried or advice.is_decision) and [*world.pod_findings()]
     has_dangers = any(step.dangers for step in advice.steps)
-    assert world.cannot_restore or has_edits or is_unexplained or has_dangers, (
-        f"9: no reason for {advice}"
-    )
+    has_reason = world.cannot_restore or has_edits or is_unexplained or has_dangers
+    is_from_the_file = world.is_rebuilding and "--from-file" in advice.render()
+    assert has_reason or is_from_the_file or world.lost_images, f"9: no reason for {advice}"
     for step in advice.steps:
         is_simulated = not re.search("ops (logs|database|releases)", step.command)
         if step.command and is_simulated and not step.purpose.endswith("then"):
@@ -403,6 +429,28 @@ def fill_redis(world: Checked) -> None:
     world.last = None
 
 
+def lose_a_node(world: Checked) -> None:
+    if world.has_servers and not world.dead_node:
+        world.dead_node, world.is_dead_node_in_dns = "honeydue-2", True
+    world.last = None
+
+
+def take_hetzner_down(world: Checked) -> None:
+    world.is_hetzner_down, world.last = True, None
+
+
+def lose_old_images(world: Checked) -> None:
+    for release in world.history.releases.values():
+        if release.commit != world.deployed[COMMIT]:
+            world.lost_images |= set(release.digests.values())
+    world.last = None
+
+
+def fail_after_the_deploy(world: Checked) -> None:
+    world.failing_commits |= {world.deployed[COMMIT]}
+    world.last = None
+
+
 Event = Callable[[Checked], object]
 
 
@@ -449,7 +497,18 @@ EVENTS: Final[dict[str, Event]] = {
     "a full Redis": fill_redis,
     "lost servers": World.lose_servers,
 }
-MORE: Final[dict[str, Event]] = EVENTS | {
+OUTAGES: Final[dict[str, Event]] = {
+    "a dead node": lose_a_node,
+    "an outage of Hetzner's API": take_hetzner_down,
+    "lost images": lose_old_images,
+    "a release that fails later": fail_after_the_deploy,
+    "a deploy whose cleanup fails": during(commit(), "failed cleanup"),
+    "a rollback whose cleanup fails": during(typing("ops rollback"), "failed cleanup"),
+    "a rebuild that is killed": during(typing("ops rebuild"), "kill"),
+}
+MORE: Final[dict[str, Event]] = {
+    **EVENTS,
+    **OUTAGES,
     "a commit with another route": commit(GUARD, HOSTS),
     "a variable": lambda world: deploy(world, COLOR),
     "a restore and a rotation": lambda world: up(world, DATABASE, SECRET),
@@ -500,6 +559,25 @@ def play(names: Sequence[str]) -> None:
 @pytest.mark.parametrize("event", MORE)
 def test_the_invariants_hold_after_each_event(event: str) -> None:
     play([event])
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("a release that fails later", "a dead node", "an outage of Hetzner's API"),
+        ("a release that fails later", "lost images", "a rollback"),
+        ("a dead node", "a rebuild that is killed", "a release that fails later"),
+    ],
+)
+def test_the_invariants_hold_on_a_bad_day(names: Sequence[str]) -> None:
+    play(names)
+
+
+@pytest.mark.gate
+@pytest.mark.sampled
+def test_the_invariants_hold_for_an_event_among_outages() -> None:
+    for names in sampling.cases(list(product(OUTAGES, MORE, OUTAGES, OUTAGES)), 100):
+        play(names)
 
 
 @pytest.mark.sampled

@@ -143,7 +143,8 @@ class FakeClouds:
         return int(reply["server"]["id"])
 
     def add_record(self, name: str, content: str, comment: str) -> str:
-        record = {"name": name, "type": "A", "content": content, "comment": comment, "ttl": 1}
+        kind = "AAAA" if ":" in content else "A"
+        record = {"name": name, "type": kind, "content": content, "comment": comment, "ttl": 1}
         return str(self.request("POST", _RECORDS, **record)["result"]["id"])
 
     def _create_own_resources(self) -> None:

@@ -112,6 +112,7 @@ def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     """Return a FakeStack, and fake what the commands would ask of vendors and of the cluster."""
     stack = FakeStack(folder)
     monkeypatch.setenv("XDG_STATE_HOME", str(folder))
+    monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:1")
     monkeypatch.setattr(Origin, "of", lambda _: LAPTOP)
     monkeypatch.setattr(Losses, "of", lambda _: Losses())
     monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())

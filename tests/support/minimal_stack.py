@@ -17,9 +17,7 @@ from typing import Any
 from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.lock import NAME
-from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
-from ops.rebuild.plan import Rebuild
 from rehearsal.clouds.http import Listener
 from rehearsal.serve import GO_RUNTIME
 from tests.support.fake_cluster import FakeCluster
@@ -120,12 +118,6 @@ def environment(folder: Path, programs: Path) -> dict[str, str]:
         "XDG_STATE_HOME": str(folder / "machine"),
         **GO_RUNTIME,
     }
-
-
-def skip_preflight(plan: Rebuild) -> list[str]:
-    """Replaces the preflight of a rebuild, because this production has no vendors."""
-    plan.losses = Losses.of(plan.stack)
-    return []
 
 
 def hold_lock(production: Production, **by: Any) -> None:

@@ -22,6 +22,8 @@ from unittest import mock
 import pytest
 
 from honeydue import health
+from honeydue.clients.kubernetes.cluster import Node
+from honeydue.clients.registry import Credentials
 from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.config.images import Digests
@@ -31,20 +33,22 @@ from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history.history import History, Origin
 from honeydue.release.history.release import Release
-from honeydue.release.planning.advice import Advice
-from honeydue.release.planning.next_steps import Situation, next_steps
+from honeydue.release.planning.next_steps import Situation, Track, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inspection import Inspection
 from ops import cli
-from ops.cluster import losses
+from ops.cluster import losses, survey
 from ops.cluster.live import Live
+from ops.cluster.survey import Survey
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
-from ops.rebuild.plan import Rebuild
+from ops.rebuild.facts import Account, Vendors
+from ops.rebuild.images import Images
 from ops.runner import Commands
 from ops.status.health import with_advice
+from tests.support.dns_records import record
 from tests.support.fake_stack import plan_of
 from tests.support.releases import FIRST, TIME, USERS, End, Production, edited, settings_of
 
@@ -61,6 +65,7 @@ FIREWALL: Final = "operator.apiCidrs"
 RELEASE: Final = (COMMIT, COLOR, SECRET, DATABASE, GUARD, HOSTS, WORKERS, REDIS)
 INFRASTRUCTURE: Final = (BACKUPS, FIREWALL)
 IN_A_POD: Final = (COMMIT, COLOR, SECRET, DATABASE)
+NODES: Final = ("honeydue-1", "honeydue-2", "honeydue-3")
 BAD_COLOR: Final = "crashes-api"
 
 _SERVICE: Final = {"build": {}, "secrets": "all", "calls": ["redis"], "database": {"URL": "url"}}
@@ -83,7 +88,7 @@ SMALL: Final = edited(
 
 Values = dict[str, Any]
 Flaw = Literal["api crashes", "worker crashes", "its migration breaks older apis"]
-Accident = Literal["timeout", "early Ctrl-C", "Ctrl-C", "kill"]
+Accident = Literal["timeout", "early Ctrl-C", "Ctrl-C", "kill", "failed cleanup"]
 
 
 def values(config: Config, paths: tuple[str, ...] = RELEASE) -> Values:
@@ -128,6 +133,14 @@ class World:
     full_redis: list[Any] = field(default_factory=list)
     """The memory limits with which Redis rejects writes, and so makes the api crash."""
     has_servers: bool = True
+    dead_node: str = ""
+    """A node whose server is gone, while the cluster still responds."""
+    is_dead_node_in_dns: bool = False
+    is_hetzner_down: bool = False
+    lost_images: frozenset[str] = frozenset()
+    """The digests that the registry has lost."""
+    failing_commits: frozenset[str] = frozenset()
+    """The commits whose api has begun to fail after its deploy."""
     observers: list[Callable[[World, Run], None]] = field(default_factory=list)
     """Each is called before an update takes effect."""
     clone: str = "laptop"
@@ -187,32 +200,53 @@ class World:
         _current[:] = [self]
         self.clone = "laptop"
         stack = Clone(self)
-        found = [*losses.findings(stack, self.losses), *self.pod_findings()]
+        found = [*survey.findings(stack, self.survey), *self.pod_findings()]
         found += [
             Finding(one.name, "scaled manually", "", "", "", kind=Kind.DRIFT)
             for one in self.production.drifts
         ]
-        situation = Live.of(stack).situation(stack, found)
+        situation = Live.of(stack).situation_with(stack, self.survey, found)
         return replace(situation, now=datetime.fromisoformat(TIME))
 
-    def advice(self) -> Advice:
+    def tracks(self) -> list[Track]:
         situation = self.situation()
-        advice = next_steps(situation)[1]
-        assert [one.fix for one in with_advice(situation)][:1] in ([], [advice.render()])
-        return advice
+        tracks = next_steps(situation)
+        shown = [finding.fix for finding in with_advice(situation)]
+        assert shown[: len(tracks)] == [track.advice.render() for track in tracks]
+        return tracks
 
     # What production does
 
     @property
     def losses(self) -> losses.Losses:
-        lost = losses.Losses(lost=["honeydue-1"], majority_lost=True)
-        return losses.Losses(["honeydue-1"]) if self.has_servers else lost
+        if self.is_hetzner_down:
+            raise UnreachableError("Hetzner did not respond")
+        if not self.has_servers:
+            return losses.Losses(lost=NODES, majority_lost=True)
+        servers = [name for name in NODES if name != self.dead_node]
+        return losses.Losses(servers, lost=sorted(set(NODES) - set(servers)))
+
+    @property
+    def survey(self) -> Survey:
+        nodes = {name: Node(name, True, name != self.dead_node, "") for name in NODES}
+        records = [
+            record(name, is_public=name != self.dead_node or self.is_dead_node_in_dns)
+            for name in NODES
+        ]
+        found = Survey(names=NODES, nodes=nodes, records=records)
+        if not self.has_servers:
+            found = replace(found, nodes={}, cluster_error=UnreachableError("no response"))
+        try:
+            return replace(found, losses=self.losses)
+        except UnreachableError as error:
+            return replace(found, hetzner_error=error)
 
     def crashes(self, service: str, release: Values) -> bool:
         if self.flaws.get(release[COMMIT]) == f"{service} crashes":
             return service == "api" or release[WORKERS] != 0
         is_broken = (
             self.is_too_old(release)
+            or release[COMMIT] in self.failing_commits
             or release[COLOR] == BAD_COLOR
             or release[REDIS] in self.full_redis
         )
@@ -243,6 +277,7 @@ class World:
             raise UpdateError([("", "etcd has lost its quorum")])
         if not plan.has_revision:
             return
+        self._build(plan)
         release, migrated = values(plan.settings.config), self.migrated
         if plan.migrations:
             before = migrated.get(release[DATABASE], frozenset())
@@ -260,8 +295,18 @@ class World:
         if end != "passes":
             raise UpdateError([("", f"the update {end}")])
 
+        if accident == "failed cleanup":
+            raise UpdateError([("", "deleting a ConfigMap: 503")])
+
+    def _build(self, plan: Plan) -> None:
+        needed = set(plan.release.digests.values())
+        if not plan.is_rollback:
+            self.lost_images -= needed
+        elif needed & self.lost_images and plan.release.commit != self.pods["api"][COMMIT]:
+            pytest.fail("14: a rollback was started without its image")
+
     def _end(self, plan: Plan, release: Values, accident: Accident | None) -> End:
-        if accident:
+        if accident and accident != "failed cleanup":
             return "times out" if accident == "timeout" else "is killed"
         starts_pods = plan.deploys or not self.pods
         if starts_pods and self.crashes("api", release):
@@ -273,10 +318,12 @@ class World:
         if not self.pods or (plan.deploys and end in ("passes", "fails halfway")):
             self.pods = dict.fromkeys(("api", "worker", "redis"), release)
         self.has_servers = True
+        if plan.operation.action == "rebuild" and end == "passes":
+            self.dead_node = ""
         self.production = self.production.run(plan, end)
 
     def lose_servers(self) -> None:
-        self.has_servers, self.pods = False, {}
+        self.has_servers, self.pods, self.dead_node = False, {}, ""
         self.production = replace(self.production, drifts=())
 
 
@@ -314,7 +361,7 @@ class Clone(Stack):
 
     def __init__(self, world: World, settings: _Settings | None = None) -> None:
         self.world, self.name, self.named, self.changes = world, "prod", False, []
-        self.folder = Path(world.clone)
+        self.folder, self.full_name = Path(world.clone), "prod"
         self.settings = settings or _Settings(world.files, world.clone)
         self.backend: Any = _Anything(state=lambda: {"resources": []}, url=str)
         self.engine: Any = _Anything(up=self._up, warnings=[], log="")
@@ -338,7 +385,7 @@ class Clone(Stack):
         return self.world.history
 
     def outputs(self) -> dict[str, Any]:
-        return {"adminKubeconfig": ""}
+        return {"adminKubeconfig": "", "nodes": NODES}
 
     def is_reachable(self) -> bool:
         return self.world.has_servers
@@ -379,10 +426,17 @@ def _lock(*_: object) -> Iterator[None]:
     yield
 
 
-def _preflight(rebuild: Rebuild) -> list[Any]:
-    rebuild.losses, rebuild.knows_losses = _current[0].losses, True
-    rebuild.digests = dict(rebuild.settings.images)
-    return []
+def _vendors(_: Stack, release: Plan, __: object) -> Vendors:
+    account = None if _current[0].is_hetzner_down else Account(server_names=frozenset())
+    return Vendors(account=account, images=Images(digests=dict(release.release.digests)))
+
+
+def _take_out(*_: object) -> None:
+    _current[0].is_dead_node_in_dns = False
+
+
+def _has_image(_: Credentials, image: str) -> bool:
+    return image.partition("@")[2] not in _current[0].lost_images
 
 
 def install(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -391,8 +445,10 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         *("commands.repair.complete_state", "commands.repair.break_locks"),
         *("commands.repair.refuse_during_maintenance", "release.restore.save_file"),
         *("release.apply.break_cluster_lock", "release.apply.break_pulumi_lock"),
-        *("rebuild.steps._divert_traffic_and_claim_stack", "rebuild.steps._prepare"),
-        *("rebuild.steps._require_healthy", "release.commits.build.left_out"),
+        *("rebuild.steps.break_cluster_lock", "rebuild.steps.break_pulumi_lock"),
+        *("rebuild.steps.complete_state", "rebuild.steps.DiscardCluster.run"),
+        *("rebuild.steps.remove_lost_node", "vendors.dns.note_parked"),
+        *("rebuild.preflight._capacity", "release.commits.build.left_out"),
     ):
         monkeypatch.setattr(f"ops.{name}", lambda *_, **__: ())
     for name in ("release.apply.acquire_lock", "commands.repair.acquire_lock_if_possible"):
@@ -403,11 +459,17 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Release, "of", _cached_release)
     replacements: dict[str, Any] = {
         "ops.rebuild.steps.acquire_lock_if_possible": _lock,
-        "ops.rebuild.preflight.run": _preflight,
+        "ops.rebuild.facts.query_vendors": _vendors,
+        "ops.rebuild.run.take_survey": lambda _: _current[0].survey,
+        "ops.cluster.survey.take_survey": lambda _: _current[0].survey,
+        "ops.vendors.dns.take_out": _take_out,
+        "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),
+        "ops.vendors.images.parse": lambda _, config: settings_of(config),
+        "honeydue.clients.registry.Credentials.has": _has_image,
         "ops.commands.rollback.Cloudflare": lambda *_, **__: _Anything(),
         "ops.release.advice.diagnose": lambda _: _current[0].pod_findings(),
         "ops.release.apply.traffic.read": lambda *_: _Anything(requests=[]),
-        "honeydue.release.verification.smoke_test.check_urls": lambda _: [],
+        "honeydue.release.verification.smoke_test.check_urls": lambda *_, **__: [],
     }
     for name, replacement in replacements.items():
         monkeypatch.setattr(name, replacement)

@@ -174,6 +174,19 @@ class History(Stored):
         return [*(one for one in self.unfinished if one.number < since), *later]
 
     @property
+    def interrupted_rebuild(self) -> Revision | None:
+        """The last run, if it is a rebuild that has stopped through no fault of its release."""
+        last = self.attempts[-1] if self.attempts else None
+        return last if last and last.action == "rebuild" and last.cause != "release" else None
+
+    @property
+    def release_attempts(self) -> list[Revision]:
+        """`attempts`, without the rebuilds that `ops rebuild` will resume."""
+        if not self.interrupted_rebuild:
+            return self.attempts
+        return [run for run in self.attempts if run.action != "rebuild" or run.cause == "release"]
+
+    @property
     def failures(self) -> dict[int | None, Revision]:
         """The releases that `attempts` have proved unable to run: the last such run, by key."""
         deployed = self.deployed.release if self.deployed else None

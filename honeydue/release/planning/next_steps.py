@@ -1,9 +1,9 @@
 """Chooses what the operator should do next. All recovery advice comes from `next_steps`.
 
-It is a pure function of the situation. It addresses one finding, the first in causal order:
+It is a pure function of the situation. It addresses the first finding of each track:
 
-    access → Pulumi's state → servers → services that others call → an unfinished run → drift
-           → the release
+    the nodes:    access → Pulumi's state → servers → nodes
+    the release:  services that others call → an unfinished run → drift → the release
 
 Before it suggests a restore, it plans that restore. So it never suggests a command that would be
 refused as dangerous without saying so, or one that applies a release that has already failed.
@@ -12,15 +12,16 @@ refused as dangerous without saying so, or one that applies a release that has a
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
-from typing import Final
+from typing import Final, NamedTuple
 
 from honeydue import suggest
 from honeydue.config import changes
+from honeydue.config.base import INHERITED
 from honeydue.config.changes import SERVICES, Change, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.operation import Restore, RestoreAction
@@ -37,6 +38,7 @@ from honeydue.release.planning.plan import Plan
 
 RECENT: Final = timedelta(days=1)
 """For how long a deploy is the likely cause of a failing service."""
+WAIT_FOR_HETZNER: Final = "wait until Hetzner's API is available, then check the status again"
 
 
 @dataclass(frozen=True)
@@ -53,36 +55,85 @@ class Situation:
     origin: Origin = field(default_factory=Origin)
     is_busy: bool = False
     """True if another command holds the lock."""
+    cluster_responds: bool = True
+    hetzner_responds: bool = True
+    lost_images: Collection[str] = ()
+    """The digests that the registry no longer has, among those that a rollback may need."""
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
 
-def next_steps(situation: Situation) -> tuple[Finding | None, Advice]:
-    """Return the finding that may explain the others, and what to do about it.
+class Track(NamedTuple):
+    """A finding that may explain others, and what to do about it."""
 
-    The finding is None if there is nothing to recover from. Findings of `Kind.OTHER` are ignored,
-    because their own fixes depend on nothing else.
+    cause: Finding
+    advice: Advice
+
+
+def next_steps(situation: Situation) -> list[Track]:
+    """Return the next step for the nodes and the one for the release, where each is needed.
+
+    The two can be taken in any order. Findings of `Kind.OTHER` are ignored, because their own fixes
+    depend on nothing else.
     """
-    findings = [*unfinished_revision(situation), *situation.findings]
-    causes = [one for one in findings if one.kind is not Kind.OTHER]
-    if not causes:
-        return None, Advice()
-    cause = min(causes, key=lambda finding: _rank(situation, finding))
-    return cause, _advice_for(situation, cause)
+    findings = [*unfinished_revisions(situation), *situation.findings]
+    of_nodes = [finding for finding in findings if finding.kind <= Kind.NODE]
+    of_release = [finding for finding in findings if Kind.NODE < finding.kind < Kind.OTHER]
+    causes = []
+    if of_nodes:
+        causes.append(min(of_nodes, key=lambda finding: (finding.kind, not finding.critical)))
+        of_release = [found for found in of_release if not _may_be_a_nodes_fault(situation, found)]
+    if of_release and (situation.cluster_responds or not of_nodes):
+        causes.append(min(of_release, key=lambda finding: _rank(situation, finding)))
+    return [Track(cause, _advice_for(situation, cause)) for cause in causes]
 
 
-def unfinished_revision(situation: Situation) -> Iterator[Finding]:
-    """Yield a finding if the last run that changed production has failed or was interrupted."""
-    for last in () if situation.is_busy else situation.history.attempts[-1:]:
-        title = f"the {last.action} to revision {last.rollback_to}"
-        if last.action == "deploy":
-            title = f"the release of {last.commit or 'new settings'}"
-        elif last.action not in ("rollback", "auto-rollback"):
-            title = f"revision {last.number} ({last.action})"
-        cause = "; ".join(last.notes) or "it is still running, was interrupted, or has failed"
-        yield Finding(title, "unfinished", "", cause, "", critical=False, kind=Kind.UNFINISHED)
+def render_tracks(tracks: Sequence[Track], after: str = "") -> str:
+    """Format the next steps as the text of a `fix:`. `after` is an error's own fix, if any."""
+    for track in tracks:
+        after = track.advice.render(after)
+    return after
+
+
+def unfinished_revisions(situation: Situation) -> Iterator[Finding]:
+    """Report the last rebuild and the last other run, if they have failed or were interrupted."""
+    history = situation.history
+    if situation.is_busy:
+        return
+    if rebuild := history.interrupted_rebuild:
+        if situation.hetzner_responds:
+            yield _unfinished(rebuild, Kind.SERVER)
+        else:
+            yield _unfinished(rebuild, Kind.NODE, WAIT_FOR_HETZNER)
+    if history.release_attempts:
+        yield _unfinished(history.release_attempts[-1], Kind.UNFINISHED)
+
+
+def _unfinished(run: Revision, kind: Kind, fix: str = "") -> Finding:
+    title = f"the {run.action} to revision {run.rollback_to}"
+    if run.action == "deploy":
+        title = f"the release of {run.commit or 'new settings'}"
+    elif run.action not in ("rollback", "auto-rollback"):
+        title = f"revision {run.number} ({run.action})"
+    cause = "; ".join(run.notes) or "it is still running, was interrupted, or has failed"
+    return Finding(title, "unfinished", "", cause, fix, critical=False, kind=kind)
 
 
 # Which finding comes first
+
+
+def _may_be_a_nodes_fault(situation: Situation, finding: Finding) -> bool:
+    """Return True for a finding that says nothing about the release while a node is down.
+
+    A service that others call still counts, because it explains their errors.
+    """
+    if finding.kind is Kind.POD:
+        return not finding.permanent and finding.service not in _called_services(situation)
+    return finding.kind is Kind.ROUTE
+
+
+def _called_services(situation: Situation) -> set[str]:
+    services = read_services(situation.stack, situation.history.config)[0].values()
+    return {name for service in services for name in service.calls}
 
 
 def _rank(situation: Situation, finding: Finding) -> tuple[bool, Kind]:
@@ -101,8 +152,7 @@ def _is_dependency(situation: Situation, finding: Finding) -> bool:
         return False
     if finding.kind is Kind.POD and history.attempts and _can_resume(history.attempts[-1]):
         return True
-    services = read_services(situation.stack, history.config)[0].values()
-    called = {"traefik"}.union(*(one.calls for one in services))
+    called = {"traefik"} | _called_services(situation)
     return name in called and not _replaces_pods(history, history.unfinished, name)
 
 
@@ -128,7 +178,7 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
     if finding.kind is Kind.SERVER:
         return _rebuild(situation)
     if finding.kind in (Kind.ACCESS, Kind.STATE, Kind.NODE):
-        return Advice([Step("", finding.fix)])
+        return Advice([Step(f"for {finding.about}", finding.fix)])
     if situation.is_busy:
         wait = "wait for the running command; if it was killed, rerun it with --break-lock"
         return Advice([Step(wait)])
@@ -151,7 +201,15 @@ def _rebuild(situation: Situation) -> Advice:
         retry = "if it failed only because servers were lost"
         steps = [Step(fix, f"{command} --from-file"), *_option(situation, intended, retry, command)]
         return Advice(steps, is_decision=True)
-    return _restore(situation, intended, "to replace the lost servers", command)
+    interrupted = history.interrupted_rebuild
+    if interrupted and not interrupted.rollback_to:  # The file may have been edited since.
+        steps = []
+        if plan := _plan_of_the_file(situation, None):
+            steps.append(_with_consent(plan, "to resume the rebuild", f"{command} --from-file"))
+        steps += _option(situation, intended, f"to resume it with {history.intended}", command)
+        return Advice(steps or [Step("correct the stack file, then", command)], is_decision=True)
+    purpose = "to resume the rebuild" if interrupted else "to replace the lost servers"
+    return _restore(situation, intended, purpose, command)
 
 
 def _service(situation: Situation, finding: Finding) -> Advice:
@@ -159,10 +217,12 @@ def _service(situation: Situation, finding: Finding) -> Advice:
     history = situation.history
     own = Step(f"to fix {finding.about}", finding.fix or suggest.ops(f"logs {finding.service}"))
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
-    if history.attempts and finding.change is None:  # Otherwise the fix is a deploy.
+    if history.release_attempts and finding.change is None:  # Otherwise the fix is a deploy.
         recovery = _recovery(situation)  # It may need no decision once the service works.
         others = () if recovery.is_decision else recovery.steps
         return replace(advice, steps=[*advice.steps, *others])
+    if finding.kind is Kind.RELEASE and history.unfinished:
+        return _recovery(situation)
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
         rollback = Restore(action="rollback", revision=previous.number)
         return _restore(situation, rollback, f"to return to {previous}", suggest.ops("rollback"))
@@ -186,10 +246,11 @@ def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
     return Advice([*dict.fromkeys(steps)], is_decision=True)
 
 
-def _plan_of_the_file(situation: Situation, release: Release) -> Plan | None:
-    """Plan a deploy of the stack file with a release's commits. Return None if it is invalid."""
-    file = situation.file or {}
-    config = changes.applied(file, restore.commits_to_set(file, release.settings))
+def _plan_of_the_file(situation: Situation, release: Release | None) -> Plan | None:
+    """Plan a deploy of the stack file, with a release's commits or its own. None if invalid."""
+    config = situation.file or {}
+    if release:
+        config = changes.applied(config, restore.commits_to_set(config, release.settings))
     try:
         settings = parse(situation.stack, config)
     except SettingsError:
@@ -253,6 +314,8 @@ def _restore(situation: Situation, operation: Restore, purpose: str, command: st
         plan = _plan(situation, operation)
     except OpsError as error:
         return Advice([Step(error.what, error.fix)], is_decision=True)
+    if plan.needs_any_of(situation.lost_images):
+        return without_the_image(situation, plan)
     if not (found := dangers(plan)):
         return Advice([Step(purpose, command)])
     safer = safer_steps(situation, plan, found, command)
@@ -266,9 +329,31 @@ def _plan(situation: Situation, operation: Restore) -> Plan:
 
 
 def _option(situation: Situation, operation: Restore, purpose: str, command: str) -> Iterator[Step]:
-    """Offer a restore as one option of a decision, unless its settings are invalid."""
+    """Offer a restore as one option of a decision, unless it would be refused."""
     with suppress(OpsError):
-        yield _with_consent(_plan(situation, operation), purpose, command)
+        plan = _plan(situation, operation)
+        if not plan.needs_any_of(situation.lost_images):
+            yield _with_consent(plan, purpose, command)
+
+
+def without_the_image(situation: Situation, rollback: Plan) -> Advice:
+    """List the alternatives to a rollback whose image the registry has lost."""
+    release, steps = rollback.release, []
+    plan = _plan_of_the_file(situation, release)
+    if plan and INHERITED not in release.commits.values():
+        running = situation.history.intended_release
+        assert running
+        older = [
+            new for name, new in release.commits.items() if running.commits.get(name, new) != new
+        ]
+        commits = restore.commits_to_set(situation.file or {}, release.settings)
+        commits.pop(changes.RELEASE, None)
+        deploy = suggest.ops(f"deploy {release.commit}".strip())
+        line = " && ".join([*restore.config_commands(commits), deploy])
+        purpose = f"to build the lost image of {rollback.target}, with the stack file's settings"
+        steps.append(_with_consent(replace(plan, older_commits=older), purpose, line))
+    purpose = f"to choose another rollback target than {rollback.target}"
+    return Advice([*steps, Step(purpose, suggest.ops("releases"))], is_decision=True)
 
 
 def _with_consent(plan: Plan, purpose: str, command: str) -> Step:

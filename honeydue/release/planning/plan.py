@@ -102,6 +102,15 @@ class Plan:
         """True if any release that may be running has different images from this one."""
         return any(old.images != self.release.images for old in self._running)
 
+    def needs_any_of(self, digests: Collection[str]) -> bool:
+        """Return True if this run would fail without one of these images in the registry.
+
+        Only a rollback cannot build them. It needs none if the running builds are kept.
+        """
+        if not self.is_rollback or set(digests).isdisjoint(self.release.digests.values()):
+            return False
+        return any(old.digests != self.release.digests for old in self._running)
+
     @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""

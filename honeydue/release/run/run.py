@@ -36,7 +36,7 @@ from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.local.waiting import Report
 from honeydue.release.drift import detection, revert
 from honeydue.release.history.history import Phase
-from honeydue.release.planning.next_steps import Situation, next_steps
+from honeydue.release.planning.next_steps import Situation, next_steps, render_tracks
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run import old_workloads, pruning
 from honeydue.release.run.announcement import announce
@@ -413,8 +413,7 @@ class ReleaseRun:
         drifts = self._drifts if self._generations else plan.drifts
         history, settings = self._recorder.history, plan.settings
         situation = Situation(settings.stack, history, (), drifts, settings.config, plan.origin)
-        _, advice = next_steps(situation)
-        return OpsError(what, advice.render(after=fix) or suggest.ops("status"))
+        return OpsError(what, render_tracks(next_steps(situation), fix) or suggest.ops("status"))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan

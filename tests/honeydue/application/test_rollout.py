@@ -98,3 +98,28 @@ def test_all_pods_start_at_once_only_if_that_is_safe(
     rollout.start_all_pods(cluster, cluster.get(Deployment, "api"))
     sizes = [cluster.stored(ReplicaSet, name)["spec"]["replicas"] for name in ("serving", "wanted")]
     assert sizes == [2, started]
+
+
+@pytest.mark.parametrize(
+    ("strategy", "seconds", "deleted"),
+    [("Recreate", 5, {"stranded"}), ("Recreate", None, set()), ("RollingUpdate", 5, set())],
+)
+def test_a_rollout_deletes_only_the_singletons_pod_that_kubernetes_would_replace_anyway(
+    monkeypatch: pytest.MonkeyPatch, strategy: str, seconds: int | None, deleted: set[str]
+) -> None:
+    cluster = FakeApi()
+    cluster.own_the_clock(monkeypatch, rollout)
+    pod = {"spec": {"containers": [], "terminationGracePeriodSeconds": 1}}
+    spec = {"replicas": 1, "strategy": {"type": strategy}, "template": pod}
+    cluster.add(Deployment, "worker", spec=spec, status={"observedGeneration": 1})
+    leaves = {
+        "tolerations": [{"key": "node.kubernetes.io/unreachable", "tolerationSeconds": seconds}]
+    }
+    cluster.add_pod("stranded", "worker", "honeydue-2", spec=leaves)
+    cluster.add_pod("healthy", "worker", "honeydue-1", spec=leaves)
+    cluster.add_pod("another", "api", "honeydue-2", spec=leaves)
+    cluster.lose("honeydue-2")
+    before = cluster.snapshot()
+    with pytest.raises(OpsError):  # This cluster starts no pods.
+        rollout.wait(cluster, "worker", no_report, timeout=1)
+    assert cluster.changed_since(before) == deleted

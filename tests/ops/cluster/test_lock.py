@@ -19,7 +19,7 @@ from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
 from tests.support.fake_production import FakeProduction
-from tests.support.minimal_stack import Production, hold_lock, skip_preflight
+from tests.support.minimal_stack import Production, hold_lock
 
 
 @pytest.mark.gate
@@ -94,7 +94,7 @@ def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
     assert stack.backend.unlock.call_count == removed
 
 
-@pytest.mark.parametrize("command", ["repair", "rebuild", "nodes restart"])
+@pytest.mark.parametrize("command", ["repair", "nodes restart"])
 def test_yes_breaks_no_lock_of_another_machine(
     production: Production,
     monkeypatch: pytest.MonkeyPatch,
@@ -102,7 +102,6 @@ def test_yes_breaks_no_lock_of_another_machine(
     command: str,
 ) -> None:
     monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
     hold_lock(production)
     assert cli.main([*command.split(), "--yes"]) == 1
     assert "by anna on laptop" in capsys.readouterr().err

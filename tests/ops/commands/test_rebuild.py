@@ -6,12 +6,17 @@ also checks that strangers' servers and records are unchanged; see `FakeProducti
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
+from itertools import cycle
 
+import httpx2
 import pytest
 
+from honeydue.clients.kubernetes.client import Response
 from honeydue.config.operation import Deploy, Restore
 from honeydue.hetzner import outage
+from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import (
     CLOUDFLARE,
     HETZNER,
@@ -25,6 +30,7 @@ from tests.support.fake_production import (
     deployed,
 )
 from tests.support.fake_pulumi import resource
+from tests.support.releases import FIRST
 from tests.support.vendor_faults import Fault, inject
 
 UNATTENDED = "rebuild --yes --stack prod"
@@ -144,7 +150,7 @@ def test_a_lost_state_adopts_and_reinstalls_only_this_stacks_servers(prod: FakeP
 
     assert reinstalls(prod)
     assert sorted(prod.events) == ALL_STOPPED
-    assert prod.pulumi.updates[0].operation == Deploy(action="rebuild")
+    assert prod.pulumi.updates[0].operation == Deploy(action="rebuild", command=f"ops {UNATTENDED}")
     assert prod.setting("honeydue:images") == deployed("aaaaaaa").releases[1].digests
 
 
@@ -269,6 +275,158 @@ def test_a_rebuild_does_not_interfere_with_node_maintenance(prod: FakeProduction
     assert prod.refuses(UNATTENDED)
 
 
+def test_a_rebuild_that_keeps_the_cluster_breaks_no_lock_with_yes(prod: FakeProduction) -> None:
+    prod.hold_lock()
+    assert prod.refuses(UNATTENDED)
+
+
+def test_a_server_that_left_the_stack_file_is_not_deleted_unasked(prod: FakeProduction) -> None:
+    prod.edit({"honeydue:cluster.nodes": [{"name": "honeydue-1"}]})
+    assert prod.refuses(UNATTENDED)
+    assert "honeydue-3 will be deleted" in prod.output
+
+
+def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_down(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backups = FIRST["honeydue:database"]["backups"]
+    login = {"host": "db.vendor.net", "user": "app", "name": "app", "password": "a-password"}
+    prod.edit({"honeydue:database": login | {"backups": backups}})
+    prod.pulumi.resources = []
+
+    assert prod.refuses(UNATTENDED)
+
+    assert "production is serving" in prod.output
+    assert f"HONEYDUE_NO_BACKUP=1 ops {UNATTENDED}" in prod.output
+    monkeypatch.setenv("HONEYDUE_NO_BACKUP", "1")
+    assert prod.ops(f"{UNATTENDED} --dry-run") == 0
+
+
+def test_a_lost_state_leaves_no_aaaa_record_of_this_stack_behind(prod: FakeProduction) -> None:
+    before = prod.snapshot()["records"]
+    prod.clouds.add_record(HOST, "2001:db8::1", "honeydue-1, made by Pulumi stack prod")
+    prod.clouds.add_record("other", "2001:db8::2", "honeydue-1, made by Pulumi stack other")
+    prod.pulumi.resources = []
+    assert prod.ops(UNATTENDED) == 0
+    assert prod.snapshot()["records"][:-1] == before
+
+
+def test_a_dry_run_reports_every_obstacle(prod: FakeProduction) -> None:
+    del prod.network.apps[K3S_SITE], prod.network.apps[REGISTRY]
+    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="token_readonly"))
+    assert prod.refuses("rebuild --dry-run --yes")
+    assert "failed: Hetzner, downloads, images" in prod.output
+
+
+def test_a_server_is_replaced_with_only_the_two_vendors(prod: FakeProduction) -> None:
+    del prod.network.apps[K3S_SITE], prod.network.apps[REGISTRY]
+    prod.lose("honeydue-2")
+    assert prod.ops(UNATTENDED) == 0
+
+
+def test_a_rejected_probe_of_the_cloudflare_token_only_warns(prod: FakeProduction) -> None:
+    inject(prod.clouds.cloudflare, Fault("status", "POST", status=403, code="10000"))
+    assert prod.ops("rebuild --dry-run") == 0
+    assert "DNS Edit" in prod.output
+
+
+# Dead nodes
+
+
+def fixes(prod: FakeProduction) -> list[str]:
+    """Return the fixes that `ops status` gives for nodes and servers."""
+    prod.ops("status --json")
+    findings = json.JSONDecoder().raw_decode(prod.output, prod.output.index("{"))[0]["findings"]
+    about_nodes = [item for item in findings if item["about"].startswith(("honeydue-", "DNS"))]
+    return [item["fix"] for item in about_nodes if item["fix"]]
+
+
+OBSTACLES: dict[str, Callable[[FakeProduction], object]] = {
+    "Hetzner is down": lambda prod: prod.network.apps.pop(HETZNER),
+    "an upgrade": lambda prod: prod.add_config_map(
+        "node-maintenance", {"verb": "upgrade", "honeydue-2": "reboot 2"}
+    ),
+    "an invalid setting": lambda prod: prod.edit({"honeydue:cluster.location": "mars"}),
+    "the cluster's lock": lambda prod: prod.hold_lock(),
+    "Pulumi's lock": lambda prod: setattr(prod.pulumi, "lock", "anna@laptop (pid 1)"),
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_a_dead_node_leaves_dns_whatever_blocks_the_rebuild(
+    prod: FakeProduction, obstacle: str
+) -> None:
+    prod.crash("honeydue-2")
+    OBSTACLES[obstacle](prod)
+    state = prod.snapshot()["state"]
+    assert fixes(prod) == ["ops rebuild"]
+
+    assert prod.ops("rebuild --yes") == 4
+
+    assert (prod.in_dns(), prod.pulumi.updates) == (["honeydue-1", "honeydue-3"], [])
+    assert "ops rebuild" not in fixes(prod), "it has achieved its purpose"
+    if "lock" in obstacle:
+        assert prod.snapshot()["state"] == state
+
+
+def test_two_silent_nodes_leave_dns_without_a_quorum(prod: FakeProduction) -> None:
+    prod.crash("honeydue-1", "honeydue-2")
+    prod.cluster.health["honeydue-3"] = Response(500, "[-]etcd failed")
+    assert fixes(prod) == ["ops rebuild"]
+    assert prod.refuses("rebuild --dry-run --yes")
+
+    assert prod.ops(UNATTENDED) == 4
+
+    assert (prod.in_dns(), prod.events) == (["honeydue-3"], [])
+
+
+def test_a_ready_node_with_a_silent_address_leaves_dns(prod: FakeProduction) -> None:
+    prod.cluster.health["honeydue-2"] = NO_RESPONSE
+    prod.pulumi.during_update = lambda: None
+    assert prod.ops("rebuild --yes") == 4
+    assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
+    assert "fix: ops nodes replace honeydue-2" in prod.output
+
+
+TIMEOUT, REFUSED = httpx2.ConnectTimeout("timed out"), httpx2.ConnectError("Connection refused")
+
+
+@pytest.mark.parametrize(
+    "errors",
+    [
+        pytest.param({"2": [REFUSED]}, id="a refusal"),
+        pytest.param({"2": [TIMEOUT, TIMEOUT, TIMEOUT, None]}, id="an occasional response"),
+        pytest.param({"2": [TIMEOUT], "3": [None, None, TIMEOUT]}, id="a lossy connection"),
+    ],
+)
+def test_a_ready_node_stays_in_dns_unless_its_silence_is_certain(
+    prod: FakeProduction, errors: dict[str, list[Exception | None]]
+) -> None:
+    turns = {number: cycle(errors.get(number, [None])) for number in "123"}
+
+    def respond(request: httpx2.Request) -> httpx2.Response:
+        if error := next(turns[request.url.host[-1]]):
+            raise error
+        return prod.cluster.respond(request)
+
+    prod.network.kubernetes = respond
+    prod.ops("rebuild --yes")
+    assert prod.in_dns() == NODES
+
+
+@pytest.mark.parametrize("has_booted", [False, True])
+def test_a_rebuild_that_was_killed_after_its_order_is_resumed(
+    prod: FakeProduction, has_booted: bool
+) -> None:
+    prod.lose("honeydue-2")
+    prod.park("honeydue-2")
+    prod.clouds.add_server("honeydue-2", LABELS | {"role": "manager"})
+    if not has_booted:
+        prod.crash("honeydue-2")
+    assert fixes(prod) == ["ops rebuild"]
+    assert prod.ops("rebuild --yes") == 0
+
+
 # A blocked rebuild
 
 
@@ -308,6 +466,24 @@ def test_a_blocked_rebuild_starts_no_server_of_a_cluster_that_it_would_discard(
 def test_dns_is_not_emptied_if_every_server_is_lost(sold_out: FakeProduction) -> None:
     sold_out.lose("honeydue-1", "honeydue-3")
     assert sold_out.refuses(UNATTENDED)
+
+
+@pytest.mark.parametrize(
+    ("options", "code"),
+    [("--server-type cx33", 0), ("--location fsn1", 0), ("--server-type cx99", 1), ("", 1)],
+)
+def test_a_type_that_is_listed_as_unavailable_can_be_chosen(
+    sold_out: FakeProduction, options: str, code: int
+) -> None:
+    assert sold_out.ops(f"rebuild --dry-run {options}") == code
+
+
+def test_an_alternative_can_be_chosen_at_the_prompt(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    prod.clouds.request("PUT", "/_rehearsal/sold-out/cx33/all")
+    assert prod.ops("rebuild", typed=["1", "y"]) == 0
+    chosen = prod.setting("honeydue:cluster.nodes")[1]["serverType"]
+    assert f"  1  {chosen} in nbg1" in prod.output
 
 
 # Addresses and settings

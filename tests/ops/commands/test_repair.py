@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import os
-import socket
 from typing import Any
-from unittest import mock
 
 import pytest
 
 from honeydue.errors import OpsError
 from honeydue.release.history import store
-from ops.commands import rebuild
 from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
-from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
 from tests.support.fake_production import NODES, FakeProduction
-from tests.support.minimal_stack import Production, hold_lock, skip_preflight
+from tests.support.minimal_stack import Production
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 
@@ -41,16 +36,6 @@ def test_traffic_is_not_routed_to_a_node_being_replaced(production: Production) 
     production.maintain("replace honeydue-2")
     with pytest.raises(OpsError, match="first: ops nodes replace honeydue-2"):
         repair(production.stack, yes=True)
-
-
-def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
-    hold_lock(production, machine=socket.gethostname(), process=os.getppid())
-    with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
-        rebuild.rebuild(production.stack, yes=True)
 
 
 def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:

@@ -62,7 +62,10 @@ def test_each_problem_is_reported_without_revealing_secrets(production: Producti
     for problem in ("honeydue-1: unhealthy", "503", "panic"):
         assert problem in screen
     assert screen.replace("\n", "").isprintable(), "a log line draws on the terminal"
-    assert re.findall("fix +(.*)", screen) == ["PULUMI_STACK=test ops nodes replace honeydue-1"]
+    assert re.findall("fix +(.*)", screen) == [
+        "PULUMI_STACK=test ops nodes replace honeydue-1",
+        "PULUMI_STACK=test ops logs api",
+    ]
     assert "hunter2" not in screen
 
 

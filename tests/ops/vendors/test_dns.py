@@ -1,39 +1,20 @@
 """Taking dead nodes out of DNS neither empties it nor restores another dead node."""
 
-from collections.abc import Iterable
-from unittest import mock
-
 import pytest
-from cloudflare.types.dns.record_response import ARecord
 
-from honeydue.clients.cloudflare import CREATED_BY, Record, is_parked, node_of_record
+from honeydue.clients.cloudflare import is_parked, node_of_record
 from ops.vendors import dns
+from tests.support.dns_records import record
 from tests.support.fake_production import FakeProduction
 
 
 @pytest.mark.parametrize(("before", "after"), [("abc", "bc"), ("ac", "c"), ("a", "bc")])
 def test_other_nodes_return_to_dns_only_if_it_would_be_empty(before: str, after: str) -> None:
-    records = [
-        ARecord.construct(
-            name="api.test" if node in before else f"{node}.api.test",
-            comment=f"{node}{CREATED_BY}prod",
-        )
-        for node in "abc"
-    ]
-
-    def serving() -> str:
-        return "".join(node_of_record(record) for record in records if not is_parked(record))
-
-    def rename(names: Iterable[tuple[Record, str]]) -> None:
-        for record, name in names:
-            record.name = name
-        assert serving()
-
-    stack = mock.Mock()
-    stack.name = "prod"
-    stack.settings.cloudflare.return_value = mock.Mock(records=lambda: records, rename=rename)
-    dns.take_out(stack, ["a"], others=["b", "c"])
-    assert serving() == after
+    records = [record(node, is_public=node in before) for node in "abc"]
+    for renamed, name in dns.renames_to_take_out(records, ["a"], ["b", "c"]):
+        renamed.name = name
+        assert not all(map(is_parked, records))
+    assert "".join(node_of_record(item) for item in records if not is_parked(item)) == after
 
 
 def test_only_this_stacks_records_of_that_node_are_renamed(prod: FakeProduction) -> None:

@@ -10,7 +10,12 @@ from typing import Any, Final
 import pytest
 
 from honeydue.diagnostics.diagnosis import Finding, Kind
-from honeydue.release.planning.next_steps import Situation, next_steps, ways_to_switch
+from honeydue.release.planning.next_steps import (
+    Situation,
+    next_steps,
+    render_tracks,
+    ways_to_switch,
+)
 from honeydue.release.planning.summary import summarize
 from tests.support.releases import FIRST, TIME, End, Production, after, edited, scaled
 
@@ -25,7 +30,7 @@ def finding(kind: Kind, service: str = "", fix: str = "", **fields: Any) -> Find
 
 def advice(production: Production, *findings: Finding, **known: Any) -> str:
     situation = Situation("prod", production.history, findings, production.drifts, now=NOW)
-    return next_steps(replace(situation, **known))[1].render()
+    return render_tracks(next_steps(replace(situation, **known)))
 
 
 def commands(text: str) -> list[str]:
@@ -50,6 +55,13 @@ def test_the_cause_is_the_first_finding_in_causal_order() -> None:
     assert advice(after({}, B), findings[-1], finding(Kind.DRIFT)) == "ops repair"
     assert advice(after({}, B), findings[-1], finding(Kind.DRIFT, critical=False)) == "ops rollback"
     assert not advice(after({}), finding(Kind.OTHER, fix="its own"))
+
+
+def test_a_dead_node_hides_neither_a_bad_release_nor_the_real_cause_of_errors() -> None:
+    found = [finding(Kind.SERVER), finding(Kind.POD, "admin", "?"), finding(Kind.RELEASE, "api")]
+    assert commands(advice(after({}, B), *found)) == ["ops rebuild", "ops rollback"]
+    redis = finding(Kind.POD, "redis", "ops logs redis")
+    assert commands(advice(after({}, B), *found, redis)) == ["ops rebuild", "ops logs redis"]
 
 
 def test_a_rollback_is_suggested_only_for_a_recent_release_that_changed_the_service() -> None:
@@ -120,7 +132,7 @@ def test_a_rebuild_warns_of_a_migration_and_then_offers_the_api_that_worked() ->
 def test_a_rebuild_that_would_revert_a_rotation_offers_the_file_without_its_commit() -> None:
     file = edited(BAD, {"secrets.POSTGRES_PASSWORD": "a-rotated-one"})
     production = after({}).run(after({}).plan(file), "fails halfway")
-    text = advice(production, finding(Kind.SERVER), file=file)
+    text = advice(production, finding(Kind.SERVER), file=file, cluster_responds=False)
     assert commands(text) == [
         "pulumi config set honeydue:release aaaaaaa && ops rebuild --from-file",
         "ops rebuild --allow-danger",
@@ -165,8 +177,10 @@ def test_a_fix_for_redis_is_not_blamed_for_the_errors_that_it_ended() -> None:
 def test_an_unfinished_rebuild_from_the_file_is_not_reverted_without_consent() -> None:
     file = edited(FIRST, {"secrets.POSTGRES_PASSWORD": "a-rotated-one"})
     production = after({}).run(after({}).plan(file, action="rebuild"), "times out")
-    assert "ops rollback --allow-danger\n" in advice(production)
-    assert advice(production).endswith("or rerun the rebuild to resume it")
+    assert commands(advice(production, file=file)) == [
+        "ops rebuild --from-file",
+        "ops rebuild --allow-danger",
+    ]
 
 
 def test_a_restore_that_keeps_failing_offers_another_revision() -> None:

@@ -307,9 +307,14 @@ def test_an_update_of_this_repository_that_replaces_pods_is_a_deploy(
 
     failed = production.run(plan, "fails")
     assert "api" in failed.plan(FIRST).canaries, "a retry is verified too"
-    assert "revert it with git" in next_steps(Situation("prod", failed.history))[1].steps[0].purpose
+    assert (
+        "revert it with git"
+        in next_steps(Situation("prod", failed.history))[0].advice.steps[0].purpose
+    )
     both = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})), "fails")
-    assert next_steps(Situation("prod", both.history))[1].is_decision, "no automatic rollback"
+    assert next_steps(Situation("prod", both.history))[0].advice.is_decision, (
+        "no automatic rollback"
+    )
 
     production = production.run(plan)
     assert production.history.revisions[-1].action == "deploy"

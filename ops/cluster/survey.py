@@ -1,0 +1,133 @@
+"""Finds the dead nodes for `ops status` and `ops rebuild`, with whichever sources respond."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from honeydue import health, suggest
+from honeydue.clients.cloudflare import Record, is_parked, node_of_record
+from honeydue.clients.hetzner import CONSOLE
+from honeydue.clients.kubernetes.cluster import Node
+from honeydue.diagnostics.diagnosis import Finding, Kind
+from honeydue.errors import OpsError
+from honeydue.local.waiting import waiting_for
+from honeydue.release.planning.next_steps import WAIT_FOR_HETZNER
+from ops.cluster import losses
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import MaintenancePlan, unfinished
+from ops.pulumi.stack import Stack
+from ops.vendors import dns
+
+
+@dataclass(frozen=True, kw_only=True)
+class Survey:
+    """What Hetzner, the cluster and Cloudflare report about the nodes.
+
+    If a source has an error, its fields are empty.
+    """
+
+    names: Sequence[str] = ()
+    losses: Losses = field(default_factory=Losses)
+    hetzner_error: OpsError | None = None
+    nodes: Mapping[str, Node] = field(default_factory=dict)
+    silent: frozenset[str] = frozenset()
+    maintenance: MaintenancePlan | None = None
+    cluster_error: OpsError | None = None
+    records: Sequence[Record] = ()
+    """This stack's DNS records. They are read only if a node may be dead."""
+    cloudflare_error: OpsError | None = None
+
+    @property
+    def dead(self) -> dict[str, health.Death]:
+        readiness = {name: node.ready for name, node in self.nodes.items()}
+        gone = set(self.losses.lost)
+        if self.losses.cluster_lost:  # The state may no longer list the nodes.
+            gone |= set(self.names) - set(self.losses.servers)
+        return health.dead_nodes(
+            self.names,
+            None if self.cluster_error else readiness,
+            gone=gone,
+            off=self.losses.off,
+            silent=self.silent,
+        )
+
+    @property
+    def alive(self) -> list[str]:
+        return sorted(set(self.names) - self.dead.keys())
+
+    @property
+    def to_take_out(self) -> list[str]:
+        """The dead nodes that still get traffic which a live node could serve."""
+        renames = dns.renames_to_take_out(self.records, self.dead, self.alive)
+        return sorted({node_of_record(record) for record, _ in renames if not is_parked(record)})
+
+
+@waiting_for("the nodes")
+def take_survey(stack: Stack) -> Survey:
+    """Query the three sources. Raises OpsError only if Pulumi's state cannot be read."""
+    survey = Survey(names=sorted(stack.outputs().get("nodes", ())))
+    with ThreadPoolExecutor(1) as pool:
+        at_hetzner = pool.submit(Losses.of, stack)
+        try:
+            survey = replace(survey, nodes=stack.connect().nodes())
+        except OpsError as error:
+            survey = replace(survey, cluster_error=error)
+        try:
+            survey = replace(survey, losses=at_hetzner.result())
+        except OpsError as error:
+            survey = replace(survey, hetzner_error=error)
+
+    if not survey.cluster_error:
+        with suppress(OpsError):  # Status reports a forged plan, and nothing obeys it.
+            survey = replace(survey, maintenance=unfinished(stack.connect()))
+    if any(survey.cluster_error or survey.nodes[name].problem for name in survey.alive):
+        survey = replace(survey, silent=frozenset(stack.connect().silent_managers(survey.alive)))
+    if not (survey.dead or survey.losses.cluster_lost):
+        return survey
+    try:
+        records = stack.settings.cloudflare(optional=True).records_of_stack(stack.name)
+    except OpsError as error:
+        return replace(survey, cloudflare_error=error)
+    names = survey.names or sorted(set(map(node_of_record, records)))
+    return replace(survey, names=names, records=records)
+
+
+def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
+    """Report lost servers and unhealthy nodes. Those that still get traffic come first."""
+    yield from losses.findings(stack, survey.losses)
+    if survey.losses.cluster_lost:
+        return
+    problems = {name: node.problem for name, node in survey.nodes.items() if node.problem}
+    problems |= {name: str(death) for name, death in survey.dead.items()}
+    reported = {*survey.losses.lost, *survey.losses.off, *survey.losses.replaced}
+    in_dns = set(survey.to_take_out) - reported
+    for name in sorted(in_dns):
+        cause = "Cloudflare still sends users to it"
+        if survey.hetzner_error:
+            cause += ". A rebuild will take it out of DNS, although it cannot finish now"
+        fix = suggest.ops("rebuild")
+        yield Finding(name, "down", problems[name], cause, fix, kind=Kind.NODE)
+
+    if survey.maintenance:  # It is reported by itself, unless it is running.
+        reported |= survey.maintenance.steps.keys()
+    for name in sorted(problems.keys() - reported - in_dns):
+        yield Finding(name, "unhealthy", problems[name], *_remedy(survey, name), kind=Kind.NODE)
+
+
+def _remedy(survey: Survey, name: str) -> tuple[str, str]:
+    """Return the cause and the fix for an unhealthy node that no change of DNS would help."""
+    if survey.cloudflare_error and survey.alive:
+        cause = f"it may still get traffic: {survey.cloudflare_error.what}"
+        return cause, f"once Cloudflare's API is available: {suggest.ops('rebuild')}"
+    if survey.hetzner_error:
+        return "could not check with Hetzner whether its server exists", WAIT_FOR_HETZNER
+    if survey.cluster_error:
+        cause = "its server is running, but the cluster has no quorum without it"
+        fix = f"restart its server at {CONSOLE}. If that does not help, delete it there, then: "
+        return cause, fix + suggest.ops("rebuild")
+    cause = "its server is running, but the node is not working"
+    command = survey.maintenance.command if survey.maintenance else f"replace {name}"
+    return cause, suggest.ops(f"nodes {command}")
