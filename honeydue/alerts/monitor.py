@@ -127,6 +127,9 @@ class Monitor:
     def _list(self, path: str) -> dict[str, Json]:
         return {item["metadata"]["name"]: item for item in json.loads(self._get(path))["items"]}
 
+    def _pods(self) -> list[Json]:
+        return health.without_ended(self._list(f"/api/v1/{_APPLICATION}/pods").values())
+
     def _nodes(self, now: datetime) -> Iterator[Problem]:
         nodes = self._list("/api/v1/nodes")
         plans = self._list(f"{_SYSTEM}/configmaps?fieldSelector=metadata.name=node-maintenance")
@@ -143,7 +146,7 @@ class Monitor:
 
     def _services(self, now: datetime) -> Iterator[Problem]:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
-        pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+        pods = self._pods()
         # After a failed deploy, the cluster can have a service that the config does not list yet.
         for name in sorted({*self._config.deployments, *deployments} - {health.REDIS_STANDBY}):
             own = [pod for pod in pods if health.service_of(pod) == name]
@@ -170,7 +173,7 @@ class Monitor:
         earlier, self._redis_info = self._redis_info, info
         yield from health.redis_problems(info, earlier or info)
         if self._config.has_redis_standby:
-            pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+            pods = self._pods()
             yield from filter(None, [health.standby_problem(info, pods)])
 
     def _urls(self, _: datetime) -> Iterable[Problem]:
@@ -189,7 +192,7 @@ class Monitor:
         yield from self._error_rates(logged, now)
 
     def _error_rates(self, logged: Sequence[requests.Request], now: datetime) -> Iterator[Problem]:
-        pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+        pods = self._pods()
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]
             own = requests.served_by(own_pods, logged)

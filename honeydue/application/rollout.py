@@ -171,10 +171,12 @@ def pods_of(replica_set: ReplicaSet, pods: Iterable[Pod]) -> list[Pod]:
     return [pod for pod in pods if label(pod, TEMPLATE_HASH) == own and not is_terminating(pod)]
 
 
-def new_and_old_pods(cluster: Cluster, name: str) -> tuple[list[Pod], list[Pod]]:
+def new_and_old_pods(
+    cluster: Cluster, name: str, *, with_ended: bool = False
+) -> tuple[list[Pod], list[Pod]]:
     """Return the pods that have a Deployment's current template, and those that do not."""
     deployment = cluster.get(Deployment, name)
-    pods = cluster.all(Pod, labels={NAME: name})
+    pods = cluster.all(Pod, labels={NAME: name}, with_ended=with_ended)
     new: list[Pod] = []
     old: list[Pod] = []
     for one in replica_sets(cluster, name):

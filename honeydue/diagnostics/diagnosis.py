@@ -19,12 +19,11 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import health, suggest
-from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE
+from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE, has_ended
 from honeydue.clients.kubernetes.objects import (
     condition,
     container_statuses,
     filled,
-    has_ended,
     in_app_namespace,
     is_terminating,
     is_true,

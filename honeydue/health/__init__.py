@@ -16,6 +16,7 @@ from honeydue.health.pods import (
     is_unavailable,
     keeps_restarting,
     pod_failure,
+    without_ended,
 )
 from honeydue.health.problems import KUBECTL, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
@@ -51,4 +52,5 @@ __all__ = [
     "service_of",
     "standby_problem",
     "url_failure",
+    "without_ended",
 ]

@@ -4,8 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime, timedelta
+from typing import Final
 
 from honeydue.health.objects import Json, service_of
+
+ENDED: Final = ("Succeeded", "Failed")
+"""The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
+
+
+def without_ended(pods: Iterable[Json]) -> list[Json]:
+    return [pod for pod in pods if pod.get("status", {}).get("phase") not in ENDED]
 
 
 def exit_count(pod: Json) -> int:

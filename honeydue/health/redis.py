@@ -9,6 +9,7 @@ from typing import Final
 
 from honeydue import suggest
 from honeydue.health.objects import Json, service_of
+from honeydue.health.pods import without_ended
 from honeydue.health.problems import KUBECTL, Problem
 
 REDIS_STANDBY: Final = "redis-standby"
@@ -50,7 +51,7 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
 
 def standby_problem(info: Mapping[str, str], pods: Iterable[Json]) -> Problem | None:
     """Warn unless another node has a current copy of the Redis with this `INFO` output."""
-    active = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    active = [pod for pod in without_ended(pods) if "deletionTimestamp" not in pod["metadata"]]
     primary, standby = (
         {pod["spec"].get("nodeName") for pod in active if service_of(pod) == name}
         for name in ("redis", REDIS_STANDBY)

@@ -16,6 +16,7 @@ from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
 from honeydue.health.objects import Json, created
+from honeydue.health.pods import without_ended
 
 SLOW_SECONDS: Final = 2
 GIVE_UP_SECONDS: Final = 4
@@ -194,7 +195,7 @@ def with_long_polls(requests: Iterable[Request], endpoints: Container[str]) -> l
 
 def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request]:
     """Return the requests that these pods served, excluding earlier pods with the same IP."""
-    since = {pod["status"].get("podIP"): created(pod) for pod in pods}
+    since = {pod["status"].get("podIP"): created(pod) for pod in without_ended(pods)}
     return [one for one in requests if one.address in since and one.at >= since[one.address]]
 
 

@@ -78,7 +78,9 @@ def _traefik(cluster: Cluster) -> DaemonSet | None:
 def last_log_lines(cluster: Cluster) -> str:
     """Return the last error logged by the Helm job's newest pod, or else the job's status."""
     try:
-        pods = cluster.all(Pod, SYSTEM, labels={"job-name": "helm-install-traefik"})
+        pods = cluster.all(
+            Pod, SYSTEM, labels={"job-name": "helm-install-traefik"}, with_ended=True
+        )
     except OpsError as error:
         return error.what
     if not pods:

@@ -16,11 +16,10 @@ from typing import Final, NamedTuple
 from lightkube.models.core_v1 import ContainerState, ContainerStatus
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, Kubernetes
+from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, Kubernetes, has_ended
 from honeydue.clients.kubernetes.log_lines import masking
 from honeydue.clients.kubernetes.objects import (
     container_statuses,
-    has_ended,
     label,
     name_of,
     state_of,
@@ -72,7 +71,7 @@ class Reader:
         namespace = SYSTEM if self._service == TRAEFIK else NAMESPACE
         self._pods = {
             name_of(pod): pod
-            for pod in self._cluster.all(Pod, namespace)
+            for pod in self._cluster.all(Pod, namespace, with_ended=True)
             if self._service in ("", *_names(pod))
         }
         return [

@@ -98,7 +98,7 @@ def delete_ended(cluster: Kubernetes) -> None:
 
     Recently finished pods are kept, because another command may still be reading their logs.
     """
-    for pod in filter(is_one_off, cluster.all(Pod)):
+    for pod in filter(is_one_off, cluster.all(Pod, with_ended=True)):
         ended = main_state(pod).terminated
         if ended and ended.finishedAt and ended.finishedAt < datetime.now(UTC) - _READING_TIME:
             cluster.delete(Pod, name_of(pod))

@@ -136,7 +136,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
 def _read_objects(cluster: Cluster) -> Objects:
     return Objects(
         nodes=cluster.all(core_v1.Node),
-        pods=cluster.all(core_v1.Pod, ALL_NAMESPACES),
+        pods=cluster.all(core_v1.Pod, ALL_NAMESPACES, with_ended=True),
         events=cluster.all(core_v1.Event, ALL_NAMESPACES),
         deployments=cluster.all(Deployment, ALL_NAMESPACES),
         replica_sets=cluster.all(ReplicaSet, ALL_NAMESPACES),

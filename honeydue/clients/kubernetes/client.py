@@ -35,6 +35,7 @@ from honeydue.clients.kubernetes.failover import (
     tls_context,
 )
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+from honeydue.health.pods import ENDED
 from honeydue.local.waiting import waiting_for
 
 NAMESPACE: Final = "honeydue"
@@ -104,6 +105,11 @@ def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> st
     return f"{root}/{info.resource.api_version}{inside}/{info.plural}/{name}".rstrip("/")
 
 
+def has_ended(item: object) -> bool:
+    """Return True for a pod whose containers will never run again."""
+    return isinstance(item, Pod) and bool(item.status and item.status.phase in ENDED)
+
+
 class Kubernetes:
     """A Kubernetes API client that fails over between the managers (control plane nodes).
 
@@ -144,13 +150,17 @@ class Kubernetes:
         *,
         labels: LabelSelector | None = None,
         fields: FieldSelector | None = None,
+        with_ended: bool = False,
     ) -> list[Kind]:
-        """List the Kubernetes objects of this kind that match the label and field selectors."""
+        """List the Kubernetes objects of this kind that match the label and field selectors.
+
+        Pods that have finished or were evicted are omitted, unless `with_ended` is set.
+        """
         listing = self._typed.list(
             cast("Any", kind), namespace=namespace, labels=labels, fields=fields
         )
         with _translating_api_errors():
-            return list(listing)
+            return [item for item in listing if with_ended or not has_ended(item)]
 
     def find(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind | None:
         """Return the Kubernetes object, or None if it does not exist."""

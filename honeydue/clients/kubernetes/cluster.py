@@ -34,7 +34,6 @@ from honeydue.clients.kubernetes.client import (
     path,
 )
 from honeydue.clients.kubernetes.objects import (
-    has_ended,
     is_terminating,
     is_true,
     label,
@@ -275,7 +274,7 @@ class Cluster(Kubernetes):
             return
 
         def remaining() -> list[Pod]:
-            return [pod for pod in self._pods(name, {HANDS_OVER: "true"}) if not has_ended(pod)]
+            return self._pods(name, {HANDS_OVER: "true"})
 
         for pod in remaining():
             if not is_terminating(pod):
@@ -295,9 +294,7 @@ class Cluster(Kubernetes):
         A PodDisruptionBudget can delay an eviction.
         """
         remaining = [
-            pod
-            for pod in self._pods(name)
-            if not (has_ended(pod) or _is_daemon(pod) or label(pod, HANDS_OVER))
+            pod for pod in self._pods(name) if not (_is_daemon(pod) or label(pod, HANDS_OVER))
         ]
         for pod in remaining:
             if not is_terminating(pod):

@@ -26,7 +26,9 @@ def has_ended(job: Job) -> bool:
 
 
 def pods_of(cluster: Kubernetes, job: Job) -> list[Pod]:
-    return cluster.all(Pod, labels={"batch.kubernetes.io/controller-uid": uid_of(job)})
+    return cluster.all(
+        Pod, labels={"batch.kubernetes.io/controller-uid": uid_of(job)}, with_ended=True
+    )
 
 
 def delete(cluster: Kubernetes, job: Job) -> None:

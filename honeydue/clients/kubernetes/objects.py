@@ -111,10 +111,6 @@ def status_of(pod: Pod) -> PodStatus:
     return pod.status or PodStatus()
 
 
-def has_ended(pod: Pod) -> bool:
-    return status_of(pod).phase in ("Succeeded", "Failed")
-
-
 def node_of(pod: Pod) -> str:
     """Return the name of the pod's node, or "" if it is not scheduled yet."""
     return filled(pod.spec).nodeName or ""

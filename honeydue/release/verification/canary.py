@@ -159,13 +159,13 @@ class _Sample:
             self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
         old = traffic.served_by(self._old_pods, self._logged)
         polls = self.trial.baseline.long_polls | long_polls(old)
-        has_old_pods = any(is_true(pod, "Ready") for pod in self._old_pods)
+        ready_old_pods = sum(is_true(pod, "Ready") for pod in self._old_pods)
         self.trial = replace(
             self.trial,
             seconds=now - self._began,
             new=with_long_polls(traffic.served_by(self.new_pods, self._logged), polls),
             old=with_long_polls(old, polls),
-            share=1 / (len(self._old_pods) + 1) if has_old_pods else 1,
+            share=1 / (ready_old_pods + 1),
         )
         return self.trial
 

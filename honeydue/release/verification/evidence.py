@@ -67,7 +67,7 @@ def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> P
         return None
     # A request for a log on an unreachable node would time out.
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
-    pods = [pod for pod in cluster.all(Pod) if node_of(pod) not in lost]
+    pods = [pod for pod in cluster.all(Pod, with_ended=True) if node_of(pod) not in lost]
     pods = [pod for name in sorted(names) for pod in _newest(pods, name)]
     if not pods:
         return None

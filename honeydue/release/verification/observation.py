@@ -22,10 +22,10 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue import health, suggest
 from honeydue.application import rollout
+from honeydue.clients.kubernetes.client import has_ended
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import (
     filled,
-    has_ended,
     is_terminating,
     is_true,
     label,
@@ -209,7 +209,7 @@ class Verification:
 
     def _check_pods(self) -> None:
         for name, observation in [*self._observations.items()]:
-            observation.pods, _ = rollout.new_and_old_pods(self._cluster, name)
+            observation.pods, _ = rollout.new_and_old_pods(self._cluster, name, with_ended=True)
             if self._template(name) != observation.template:
                 raise OpsError(f"{name} was changed manually while its pods were being verified")
             for pod in observation.pods if observation.has_new_pods else ():
