@@ -19,7 +19,7 @@ import ssl
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -117,8 +117,7 @@ class Monitor:
             try:
                 problems.extend(check(now))
             except Exception as error:
-                fix = suggest.ops("status")
-                problems.append(Problem(name, "check failed", _reason(error), fix, urgent))
+                problems.append(_failed_check(name, _reason(error), urgent=urgent))
             return problems
 
         with ThreadPoolExecutor(len(checks)) as pool:
@@ -183,12 +182,15 @@ class Monitor:
     def _requests(self, now: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
         logged: list[requests.Request] = []
-        for name in [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]:
+        ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
+        if not ready:
+            yield _failed_check("requests", "no Traefik pod is ready")
+        for name in ready:
             try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
                 logged += requests.read_access_log(log)
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
-                yield Problem(name, "check failed", _reason(error), suggest.ops("status"))
+                yield _failed_check(name, _reason(error))
         yield from self._error_rates(logged, now)
 
     def _error_rates(self, logged: Sequence[requests.Request], now: datetime) -> Iterator[Problem]:
@@ -221,6 +223,11 @@ def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:
         *(f"  {host} → {node}.{host}" for host in hosts),
     ]
     return "".join(f"\n       {line}" for line in lines)
+
+
+def _failed_check(name: str, reason: str, *, urgent: bool = False) -> Problem:
+    fix = suggest.ops("status")
+    return Problem(name, "check failed", reason, fix, urgent, hides=health.ANYTHING)
 
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:
@@ -279,7 +286,9 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
     if blocked := health.blocked_by_cloudflare(host, status, response.headers, body):
         fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
         return (
-            None if blocked == health.BEHIND_ACCESS else Problem(url, "not checked", blocked, fix)
+            None
+            if blocked == health.BEHIND_ACCESS
+            else Problem(url, "not checked", blocked, fix, hides=url)
         )
     failure = health.url_failure(redirects.first or status, status, expected, password)
     return _service_problem(service, "fails", failure, about=url) if failure else None
@@ -295,18 +304,25 @@ class Alert:
     recent: deque[set[str]] = field(default_factory=lambda: deque(maxlen=WINDOW))
     """For each recent monitoring round, the services, nodes or URLs that had a problem."""
     notified: set[str] = field(default_factory=set)
+    causes: set[str] = field(default_factory=set)
+    """The subjects that have raised the alert since it was last resolved."""
     is_up: bool = False
     """True if the last ping reported success and was delivered."""
     is_firing: bool = True
     """True until the alert is resolved. A new pod assumes that the previous pod had raised one."""
 
-    def report(self, problems: Sequence[Problem], send: Callable[[bool, str], str]) -> str:
+    def report(
+        self,
+        problems: Sequence[Problem],
+        send: Callable[[bool, str], str],
+        hidden: Collection[str] = (),
+    ) -> str:
         """Report the current problems to Healthchecks. Return why delivery failed, or "".
 
         `send(is_success, text)` delivers one ping, and returns its error or "".
         """
         failure = ""
-        for is_success, text in self.pings(problems):
+        for is_success, text in self.pings(problems, hidden):
             if error := send(is_success, text):
                 failure = error
                 if is_success:  # The check may still be down, so announce its problems again.
@@ -314,19 +330,25 @@ class Alert:
                     self.notified.clear()
         return failure
 
-    def pings(self, problems: Sequence[Problem]) -> list[tuple[bool, str]]:
+    def pings(
+        self, problems: Sequence[Problem], hidden: Collection[str] = ()
+    ) -> list[tuple[bool, str]]:
         """Record the current problems, and return the pings to send to Healthchecks.
 
-        Each ping is a pair: whether it reports success, and its message.
+        Each ping is a pair: whether it reports success, and its message. `hidden` has the
+        subjects that could not be measured, which never resolves an alert.
         """
         self.recent.append({problem.about for problem in problems})
         counts = Counter(chain(*self.recent))
         self.notified &= counts.keys()
         confirmed = {subject for subject in self.recent[-1] if counts[subject] >= CONFIRMATIONS}
         if confirmed:
+            self.causes |= confirmed
             return self._fail(problems, confirmed)
-        if not any([*self.recent][-RECOVERY:]):
+        is_measured = health.ANYTHING not in hidden and self.causes.isdisjoint(hidden)
+        if is_measured and not any(list(self.recent)[-RECOVERY:]):
             self.is_firing = False
+            self.causes.clear()
         if self.is_firing:
             return []
         self.is_up = True
@@ -379,10 +401,11 @@ def main() -> None:
     while True:
         began, now = time.monotonic(), datetime.now(UTC)
         problems = monitor.problems(now)
+        hidden = {problem.hides for problem in problems}
         undelivered = {}
         for severity, alert in alerts.items():
             own = [problem for problem in problems if problem.urgent == (severity == "urgent")]
-            if failure := alert.report(own, partial(send, severity)):
+            if failure := alert.report(own, partial(send, severity), hidden):
                 undelivered[severity] = failure
         entry = {"time": now.isoformat(), "problems": problems, "undelivered": undelivered}
         print(json.dumps(entry), flush=True)

@@ -112,7 +112,7 @@ class Finding:
 
     @staticmethod
     def of(problem: health.Problem) -> Finding:
-        about, symptom, cause, fix, urgent, change = problem
+        about, symptom, cause, fix, urgent, change, _ = problem
         return Finding(about, symptom, "", cause, fix, critical=urgent, change=change)
 
     @property

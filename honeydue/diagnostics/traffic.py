@@ -13,6 +13,7 @@ from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, TRAEFIK_PODS, 
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import is_true, name_of
 from honeydue.config.services import Services, service_for
+from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.health.requests import Request
 from honeydue.local.threads import map_concurrently
@@ -35,12 +36,16 @@ class AccessLog(NamedTuple):
 
 @waiting_for("the cluster")
 def read(cluster: Cluster, seconds: float) -> AccessLog:
-    """Return the requests that Traefik logged in the last `seconds`. Raises OpsError.
+    """Return the requests that Traefik logged in the last `seconds`. This never raises.
 
     Traefik pods that are not ready or not reachable are skipped.
     """
     query = f"tailLines={MAX_REQUESTS}&sinceSeconds={math.ceil(seconds) + 1}"
-    pods = [pod for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS) if is_true(pod, "Ready")]
+    try:
+        proxies = cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
+    except OpsError:
+        return AccessLog([], is_complete=False, is_readable=False)
+    pods = [pod for pod in proxies if is_true(pod, "Ready")]
     paths = [f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}" for pod in pods]
     responses = map_concurrently(partial(cluster.try_request, "GET"), paths)
     logs = [response.text for response in responses if response.ok]

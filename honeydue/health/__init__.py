@@ -18,11 +18,12 @@ from honeydue.health.pods import (
     pod_failure,
     without_ended,
 )
-from honeydue.health.problems import KUBECTL, Problem
+from honeydue.health.problems import ANYTHING, KUBECTL, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
 from honeydue.health.urls import BEHIND_ACCESS, OPEN, blocked_by_cloudflare, url_failure
 
 __all__ = [
+    "ANYTHING",
     "BEHIND_ACCESS",
     "KUBECTL",
     "OPEN",

@@ -6,13 +6,15 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 KUBECTL: Final = "kubectl -n honeydue"
+ANYTHING: Final = "*"
 
 
 class Problem(NamedTuple):
     """A violated health rule. Its text never contains a secret or a log line.
 
     `urgent` means that users are affected now. `change` has the settings that the fix sets before
-    it deploys the stack file, by path.
+    it deploys the stack file, by path. If a measurement has failed, `hides` is the subject whose
+    problems may have gone unseen, or ANYTHING.
     """
 
     about: str
@@ -21,3 +23,4 @@ class Problem(NamedTuple):
     fix: str
     urgent: bool = False
     change: Mapping[str, str] | None = None
+    hides: str = ""

@@ -75,8 +75,10 @@ def read_access_log(log: str) -> Iterator[Request]:
     Quick cancellations, aborted uploads and malformed requests are omitted. Anyone can send them,
     and they show neither that the application works nor that it fails.
     """
-    for line in log.splitlines():
-        with suppress(ValueError, LookupError, TypeError):
+    # JSON escapes a line feed, but not every character at which `splitlines` would split. The
+    # first line may be the end of a long entry, and so be any text that a client has chosen.
+    for line in log.split("\n"):
+        with suppress(ValueError, LookupError, TypeError, RecursionError):
             entry = json.loads(line)
             if not _is_caused_by_the_client(entry):
                 yield Request(

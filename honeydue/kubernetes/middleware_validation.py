@@ -94,7 +94,7 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
 
 
 def _rejections(trial: str, names: list[str], log: str) -> list[tuple[str, str]]:
-    lines = [sanitize(line) for line in log.splitlines()]
+    lines = [sanitize(line) for line in log.split("\n")]
     return [
         (name, _reason(line))
         for number, name in enumerate(names)

@@ -179,7 +179,7 @@ def _as_request(text: str) -> str:
 
     Example: `200  12 ms  192.0.2.7  GET api.example.com/path`
     """
-    with suppress(ValueError, LookupError, TypeError):
+    with suppress(ValueError, LookupError, TypeError, RecursionError):
         entry = json.loads(text)
         client = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare appends this IP.
         url = entry["RequestHost"] + entry.get("RequestPath", "")

@@ -162,7 +162,8 @@ class CloudflareProxy:
             response = pool.request(
                 request.method,
                 httpcore.URL(scheme=scheme, host=at[0], port=at[1], target=target),
-                headers=list(headers.items()),
+                # WSGI has decoded the bytes as Latin-1.
+                headers=[(name, text.encode("latin-1")) for name, text in headers.items()],
                 content=request.get_data() or None,
                 extensions={"sni_hostname": host, "timeout": waits},
             )
