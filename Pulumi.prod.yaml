@@ -14,6 +14,8 @@ config:
       port: 8000
       hosts: [api, "@"] # "@" is the domain itself
       healthcheck: /api/health/
+      # Deploys are verified with a path that uses the database and needs no login. `ops init` asks.
+      # smokeTest: [/api/version/]
       secrets: all
       calls: [redis]
       cpu: 250m

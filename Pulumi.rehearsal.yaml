@@ -15,6 +15,7 @@ config:
       port: 8000
       hosts: [api, "@"] # "@" is the domain itself
       healthcheck: /api/health/
+      smokeTest: [/api/database] # a release that fails this request is rejected
       secrets: all
       calls: [redis]
       cpu: 250m

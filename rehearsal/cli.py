@@ -254,6 +254,6 @@ def behave(
     print("To deploy it: ops deploy")
     if kind in STATUSES:
         print(
-            "The deploy will detect this fault only if the service is receiving requests. "
+            "The deploy will detect this fault only if the service has a smokeTest or traffic. "
             "See docs/architecture.md#the-rehearsal"
         )

@@ -62,8 +62,8 @@ class Config:
     hosts: Sequence[str] = ()
     """The hostnames that have a DNS record for each node."""
     deployments: Sequence[str]
-    urls: Sequence[tuple[str, str, Sequence[int], bool]]
-    """The public URLs to check, as (service name, URL, expected statuses, needs a password)."""
+    urls: Sequence[tuple[str, str, Sequence[int], bool, bool]]
+    """The public URLs to check, each as the arguments of `check_url`."""
     redis: tuple[str, int] | None
     has_redis_standby: bool = False
     expiries: Sequence[health.Expiry]
@@ -179,7 +179,7 @@ class Monitor:
         with ThreadPoolExecutor(len(self._config.urls) or 1) as pool:
             return filter(None, pool.map(lambda check: check_url(*check), self._config.urls))
 
-    def _requests(self, now: datetime) -> Iterator[Problem]:
+    def _requests(self, _: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
         logged: list[requests.Request] = []
         ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
@@ -191,17 +191,19 @@ class Monitor:
                 logged += requests.read_access_log(log)
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
                 yield _failed_check(name, _reason(error))
-        yield from self._error_rates(logged, now)
+        yield from self._error_rates(logged)
 
-    def _error_rates(self, logged: Sequence[requests.Request], now: datetime) -> Iterator[Problem]:
+    def _error_rates(self, logged: Sequence[requests.Request]) -> Iterator[Problem]:
         pods = self._pods()
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]
             own = requests.served_by(own_pods, logged)
             own = requests.with_long_polls(own, requests.long_polls(own))
-            if requests.users_get_errors(own) and requests.errors_continue(own, now):
-                cause = f"in the last five minutes, {requests.describe(own)}"
+            cause = f"in the last five minutes, {requests.describe(own)}"
+            if requests.users_get_errors(own):
                 yield _service_problem(name, "users get errors", cause)
+            elif requests.has_errors(own):
+                yield Problem(name, requests.symptom(own), cause, suggest.ops("logs traefik"))
 
     def _jobs(self, now: datetime) -> Iterable[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()
@@ -257,18 +259,25 @@ def _reason(error: Exception) -> str:
 
 
 class _Redirects(request.HTTPRedirectHandler):
-    """Remembers the status of the first redirect."""
+    """Remembers the status of the first redirect, and the target of the last."""
 
-    first = 0
+    def __init__(self, *, follows: bool) -> None:
+        self.first = 0
+        self.target = ""
+        self._follows = follows
 
     def redirect_request(self, req: Any, fp: Any, code: int, *rest: Any, **named: Any) -> Any:
+        redirected = super().redirect_request(req, fp, code, *rest, **named)
         self.first = self.first or code
-        return super().redirect_request(req, fp, code, *rest, **named)
+        self.target = redirected.full_url if redirected else ""
+        return redirected if self._follows else None
 
 
-def check_url(service: str, url: str, expected: Sequence[int], password: bool) -> Problem | None:
-    """Request a public URL through Cloudflare, as a user would."""
-    redirects = _Redirects()
+def check_url(
+    service: str, url: str, expected: Sequence[int], password: bool, is_required: bool = False
+) -> Problem | None:
+    """Request a public URL through Cloudflare, as a user would. See `urls.UrlCheck`."""
+    redirects = _Redirects(follows=not is_required)
     opener = request.build_opener(redirects, request.HTTPCookieProcessor())
     try:
         response = opener.open(request.Request(url, headers=_USER_AGENT), timeout=TIMEOUT_SECONDS)
@@ -281,7 +290,7 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
             url, "fails", f"no response: {_reason(error)}", suggest.ops("status"), urgent=True
         )
     with response:
-        status, host = response.status, urlsplit(response.url).hostname or ""
+        status, host = response.status, urlsplit(redirects.target or url).hostname or ""
         body = response.read(100_000).decode(errors="replace") if status in (403, 429) else ""
     if blocked := health.blocked_by_cloudflare(host, status, response.headers, body):
         fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"

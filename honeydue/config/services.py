@@ -247,8 +247,9 @@ class ServiceConfig(Section):
     with 0 within 15 seconds. Compose's `CMD` and `CMD-SHELL` prefixes are accepted. After the
     command fails three times, 30 seconds apart, the container is restarted."""
     smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
-    """Additional paths that a deploy and `ops status` request on the service's hosts. Each request
-    must succeed, and a canary must serve each path before it is promoted."""
+    """Paths that must return 2xx to a GET, without a login or a redirect. Choose one that uses the
+    database. A deploy requests them on the canary and after the rollout, and so do `ops status` and
+    the heartbeat, which keeps a serverless database awake. With `[]`, `ops init` does not ask."""
     hosts: tuple[HostAndPath, ...] = ()
     """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
     itself. A path prefix may follow, as in `"@/ingest"`."""

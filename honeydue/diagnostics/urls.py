@@ -39,6 +39,8 @@ class UrlCheck:
     url: str
     expected: Collection[int] = ()
     needs_a_password: bool = False
+    is_required: bool = False
+    """True for a `smokeTest` path, which must itself return 2xx. Other URLs may redirect."""
 
 
 @dataclass(frozen=True)
@@ -51,7 +53,7 @@ class UrlResult:
     seconds: float
     error: str = ""
     blocked: str = ""
-    """Why Cloudflare blocked the request. A blocked request does not imply an outage."""
+    """Why the request was stopped on its way to a pod. That does not imply an outage."""
     by_middleware: bool = False  # True if a middleware returned this status on purpose
     connected: bool = True  # False if this machine could not connect to the host
 
@@ -79,6 +81,11 @@ def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlResult]:
         return sorted(pool.map(retry_until_healthy, checks), key=lambda result: result.service_name)
 
 
+def logged_path(url: str) -> str:
+    """Return a URL's path as in the access log: percent-encoded, and without the query."""
+    return httpx.URL(url).raw_path.decode().partition("?")[0]
+
+
 def client() -> httpx.Client:
     """Return an HTTP client that follows redirects and connects over IPv4."""
     return httpx.Client(
@@ -92,7 +99,7 @@ def _request(one: UrlCheck) -> UrlResult:
     try:
         with client() as user:
             user.event_hooks["response"].append(responses.append)
-            response = user.get(one.url)
+            response = user.get(one.url, follow_redirects=not one.is_required)
     except httpx.HTTPError as error:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
@@ -107,6 +114,8 @@ def _request(one: UrlCheck) -> UrlResult:
     failure = health.url_failure(first, result.status, one.expected, one.needs_a_password)
     if failure or response.is_success:
         return replace(result, error=failure)
+    if one.is_required:
+        result = replace(result, blocked=f"a Traefik middleware may have returned its {first}")
     return replace(result, status=first, by_middleware=True)
 
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import cached_property
+from ipaddress import IPv6Address, ip_network
 from typing import Final, Literal, NamedTuple
 
 from honeydue.health.objects import Json, created
@@ -22,6 +23,12 @@ SLOW_SECONDS: Final = 2
 GIVE_UP_SECONDS: Final = 4
 """A client that leaves after this long was waiting in vain. Many libraries give up after five."""
 LONG_POLL_SECONDS: Final = 10
+ENOUGH_REQUESTS: Final = 20
+"""The minimum number of requests for which an absence of errors is meaningful."""
+_MIN_AFFECTED: Final = 5
+_MAX_ERROR_RATE: Final = 0.05
+_RECENT: Final = timedelta(seconds=110)
+"""Under two rounds of the heartbeat, so that one burst of errors raises no alert."""
 _REFUSAL_SECONDS: Final = 0.015
 """A pod refuses a connection sooner than a client behind Cloudflare can abort its upload."""
 _STALLED_UPLOAD_SECONDS: Final = 300  # between Traefik's dial timeout and its read timeout
@@ -55,6 +62,8 @@ class Request:
     is_stream: bool = False
     """True if it is long by design: a WebSocket, SSE, a long poll, an upload or a download."""
     was_cancelled: bool = False
+    status: int = 200
+    client: str = ""  # an IPv4 address, or an IPv6 /64
 
     @cached_property
     def ended(self) -> datetime:
@@ -92,7 +101,23 @@ def read_access_log(log: str) -> Iterator[Request]:
                     backend=entry.get("ServiceName", ""),
                     is_stream=_is_stream(entry),
                     was_cancelled=_was_cancelled(entry),
+                    status=entry["DownstreamStatus"],
+                    client=_client(entry),
                 )
+
+
+def client_address(entry: Json) -> str:
+    """Return the address that Cloudflare appended to X-Forwarded-For. The rest can be forged."""
+    return str(entry.get("ClientHost", "").rpartition(",")[2].strip())
+
+
+def _client(entry: Json) -> str:
+    address = client_address(entry)
+    try:
+        ipv6 = IPv6Address(address)
+    except ValueError:
+        return address
+    return str(ipv6.ipv4_mapped or ip_network((ipv6.packed, 64), strict=False))
 
 
 def _classify(entry: Json) -> Outcome:
@@ -201,10 +226,6 @@ def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request
     return [one for one in requests if one.address in since and one.at >= since[one.address]]
 
 
-def ended_within(seconds: float, requests: Iterable[Request], now: datetime) -> list[Request]:
-    return [one for one in requests if (now - one.ended).total_seconds() < seconds]
-
-
 class Counts(NamedTuple):
     """How many of a number of requests had a certain outcome."""
 
@@ -219,6 +240,10 @@ class Counts(NamedTuple):
     def rate(self) -> float:
         return self.affected / self.requests if self.requests else 0
 
+    @property
+    def is_alarming(self) -> bool:
+        return self.affected >= _MIN_AFFECTED and self.rate >= _MAX_ERROR_RATE
+
 
 def describe(requests: Collection[Request]) -> str:
     """Say what was seen, such as `214 requests: 0 failed, 2 slow`."""
@@ -230,11 +255,44 @@ def describe(requests: Collection[Request]) -> str:
     return f"{total}: {counts['failed']:,} failed, {counts['slow']:,} slow{refused}"
 
 
+def without_the_worst_client(requests: Collection[Request]) -> list[Request]:
+    """Omit the client with the most failures, which may be a scanner or one broken account."""
+    failures = Counter(request.client for request in requests if request.outcome == "failed")
+    worst = max(sorted(failures), key=failures.__getitem__, default=None)
+    return [request for request in requests if request.client != worst]
+
+
+def has_errors(requests: Collection[Request]) -> bool:
+    """Return True if at least 5 requests and 5 % have failed, and the latest ones still do."""
+    return Counts.of(requests).is_alarming and _still_fail(requests, requests)
+
+
 def users_get_errors(requests: Collection[Request]) -> bool:
-    """Return True if at least 5 requests, and at least 5 % of them, have failed."""
-    return Counts.of(requests).affected >= max(5, len(requests) / 20)
+    """Return `has_errors` without the worst client. Deploys, status and the alert all use this."""
+    others = without_the_worst_client(requests)
+    return Counts.of(others).is_alarming and _still_fail(others, requests)
 
 
-def errors_continue(requests: Iterable[Request], now: datetime) -> bool:
-    """Return True if at least 5 % of the requests of the last 110 seconds have failed."""
-    return Counts.of(ended_within(110, requests, now)).rate >= 0.05
+def _still_fail(requests: Iterable[Request], log: Iterable[Request]) -> bool:
+    since = max(request.ended for request in log) - _RECENT
+    recent = [request for request in requests if request.ended > since]
+    return Counts.of(recent).rate >= _MAX_ERROR_RATE
+
+
+def most_are(outcome: Outcome, requests: Collection[Request]) -> bool:
+    """Return True if most of the latest third of the requests, and at least 5, had this outcome."""
+    in_order = sorted(requests, key=lambda request: request.ended)
+    counts = Counts.of(in_order[-max(len(requests) // 3, ENOUGH_REQUESTS) :], outcome)
+    return counts.affected >= _MIN_AFFECTED and counts.rate > 0.5
+
+
+def symptom(requests: Collection[Request]) -> str:
+    """Describe what is wrong, or return "". Anything but `users_get_errors` is only a warning."""
+    if users_get_errors(requests):
+        return "users get errors"
+    if has_errors(requests):
+        return "one client gets errors"
+    for outcome in ("slow", "refused"):
+        if most_are(outcome, requests):
+            return f"most requests are {outcome}"
+    return ""

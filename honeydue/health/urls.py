@@ -35,6 +35,8 @@ def url_failure(first: int, last: int, expected: Collection[int], needs_a_passwo
         return ""
     if 200 <= last < 300:
         return OPEN if needs_a_password else ""
+    if 300 <= last < 400:
+        return f"{last}: it redirects instead of returning 2xx"
     return f"{last}: {_STATUSES.get(last, 'the application responded with an error')}"
 
 

@@ -26,6 +26,7 @@ from honeydue.clients.kubernetes.objects import (
 )
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.health.requests import client_address
 from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import hiding_waits, waiting_for
 from ops.cluster.container_log import ContainerLog, LogLine
@@ -181,8 +182,8 @@ def _as_request(text: str) -> str:
     """
     with suppress(ValueError, LookupError, TypeError, RecursionError):
         entry = json.loads(text)
-        client = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare appends this IP.
         url = entry["RequestHost"] + entry.get("RequestPath", "")
+        client = client_address(entry)
         response = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
         return f"{response}  {client:<15}  {entry['RequestMethod']} {url}"
     return text

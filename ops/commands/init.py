@@ -69,6 +69,7 @@ def init(
     fill(stack, questions.placeholder_questions(stack))
     safeguards.decide(stack, ALERTS)
     fill(stack, safeguards.alert_questions(stack))
+    safeguards.ask_for_a_smoke_test(stack)
     stack.settings.checked()
 
     print("\nThe settings are complete. `pulumi up` will make these changes:\n", flush=True)

@@ -1,7 +1,8 @@
-"""Prompts whether to enable backups and alerts, and sends a test alert."""
+"""Prompts for backups, alerts and a smoke test, and sends a test alert."""
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from functools import partial
@@ -9,7 +10,8 @@ from typing import Final
 
 from honeydue.alerts.monitor import ping
 from honeydue.config.alerts import PingUrl, is_configured
-from honeydue.config.changes import ALERTS, BACKUPS, value
+from honeydue.config.changes import ALERTS, BACKUPS, SERVICES, value
+from honeydue.config.services import service_for
 from honeydue.config.validators import one_of
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
@@ -25,6 +27,31 @@ _CHECKS: Final = {
     "urgent": "outages. Period: 1 minute. Grace time: 4 minutes",
     "warning": "warnings. Period: 1 minute. Grace time: 1 hour",
 }
+_SMOKE_TEST: Final = """\
+A path of {} that uses the database and returns 2xx without a login, or none.
+A release that fails it is rejected. With none, only the health check is verified.
+The heartbeat requests it every minute, which keeps a serverless database awake."""
+
+
+def ask_for_a_smoke_test(stack: Stack) -> None:
+    """Ask for a `smokeTest` path of the main public service, unless it has that setting."""
+    declared = stack.settings.services
+    public = [service for service in declared.values() if service.hosts]
+    if not public:
+        return
+    main = max(public, key=lambda service: service.primary)
+    setting = f"{SERVICES}.{main.name}.smokeTest"
+    if stack.settings.get(setting) is not None:
+        return
+
+    def check(path: str) -> str:
+        owners = {service_for(declared, route.host, path) for route in main.routes}
+        if path != "none" and not (re.fullmatch(r"/\S*", path) and main.name in owners):
+            raise ValueError(f"must begin with / and be routed to {main.name}, or be none")
+        return path
+
+    path = ask(_SMOKE_TEST.format(main.name), check)
+    stack.settings.set(setting, [] if path == "none" else [path])
 
 
 def decide(stack: Stack, path: str) -> None:

@@ -32,7 +32,6 @@ from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
-from honeydue.health.comparison import most_are
 from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
@@ -287,10 +286,9 @@ def _failing_service(
     cause = f"in the last five minutes, {requests.describe(own)}"
     if requests.users_get_errors(own):
         yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
-    for outcome in ("slow", "refused"):
-        if most_are(outcome, own):  # Only a warning, because a scanner can cause this.
-            fix = f"to see them: {suggest.ops('logs traefik')}"
-            yield Finding(name, f"most requests are {outcome}", "", cause, fix, critical=False)
+    elif symptom := requests.symptom(own):
+        fix = f"to see them: {suggest.ops('logs traefik')}"
+        yield Finding(name, symptom, "", cause, fix, critical=False)
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:

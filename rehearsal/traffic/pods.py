@@ -78,6 +78,8 @@ class _Connection(BaseHTTPRequestHandler):
         description = {"simulated": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"
         self.send_response(status)
+        if status == 302:
+            self.send_header("Location", "/")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

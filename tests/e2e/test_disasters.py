@@ -28,6 +28,7 @@ from tests.support.actions import (
     PSQL,
     SET,
     available,
+    change,
     objects,
     output_of,
     paste,
@@ -138,10 +139,13 @@ def test_logs_and_status_show_the_requests(operator: Operator, user: User) -> No
     query = "?token=s3cret" if traefik_drops_queries() else ""
     for number in range(6):  # The edge sends each request to a different node.
         user.request(API, path=f"/step-{number}{query}")
+    with user.browser(API) as browser:  # This header once crashed the access log's parser.
+        hostile = {b"Content-Type": ("a\x85" + "[" * 1100).encode()}
+        assert browser.get(f"/step-6{query}", headers=hostile).status_code == 200
     result = operator.run(*OPS, "logs", "traefik", "--since=5m", "--grep=STEP-")
     assert result.code == 0, result.text
     lines = result.out.splitlines()
-    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(6)]
+    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(7)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+)( +\d+){4} ms$", operator.run(*OPS, "status").out)
     assert counted
@@ -179,6 +183,7 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
 ) -> None:
     pods = templates(operator)
     operator.behave("api", "answers-500")
+    change(operator, {"api": {"smokeTest": []}})  # It would reject this release.
     output_of(operator, *DEPLOY, "--no-verify", "--no-backup")
     node = node_of(operator, "worker")
     operator.rehearsal("lose", "server", node)

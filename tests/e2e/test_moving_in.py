@@ -30,7 +30,7 @@ STEPS = (
 
 
 def ready_to_move(operator: Operator) -> None:
-    """Follow steps 1 and 2. The tokens are already set, so `init` prompts once."""
+    """Follow steps 1 and 2. The tokens are already set, so `init` prompts only twice."""
     # Skip two waits: fake DNS updates instantly, and the sample has no tasks on the hour.
     set_constant(operator, "honeydue.config.timeouts.EDGE_SECONDS", 2)
     set_constant(operator, "ops.moving.command.QUIET_MINUTES", range(60))
@@ -38,7 +38,8 @@ def ready_to_move(operator: Operator) -> None:
     keep_one_node(operator)
     operator.edit("honeydue:secrets", lambda _: {})
     old = operator.home / "old"
-    output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
+    typed = f"{old}/web\n/api/database\n"
+    output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=typed)
     (operator.home / "init.log").write_text(output)
     operator.up()
 
@@ -73,6 +74,7 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
         assert secret not in plaintext
     services = operator.settings()["honeydue:services"]
     assert {*services} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
+    assert services["api"]["smokeTest"] == ["/api/database"]
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [

@@ -135,17 +135,12 @@ def test_a_failed_migration_changes_no_deployment(operator: Operator) -> None:
     assert templates(operator) == pods
 
 
-def test_the_canary_rejects_a_release_that_fails_behind_its_health_check(
+def test_the_smoke_test_rejects_a_canary_although_nobody_is_online(
     operator: Operator, user: User
 ) -> None:
     pods = templates(operator)
-    set_commit(operator, "api", "answers-500")
-    operator.must(*SET, "honeydue:verifySeconds", "5")  # One second may pass without a request.
-    with user.requesting(["/api/tasks/?token=in-the-query"], per_second=3) as statuses:
-        text = fails(operator, HONEYDUE_NO_BACKUP="1")
-    assert "GET /api/tasks/" in text
-    assert "in-the-query" not in text
-    assert 3 <= len(statuses) - statuses.count(200) <= 25
+    set_commit(operator, "api", "redirects")
+    assert "it does not respond to /api/database" in fails(operator, HONEYDUE_NO_BACKUP="1")
     assert templates(operator) == pods
     user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
 

@@ -6,6 +6,7 @@ The controller does what kubernetes/pkg/controller/deployment does with `maxSurg
     crashes       it exits at once, again and again
     never-ready   its readiness probe fails
     answers-NNN   it is ready, but responds to PATH with that status
+    hangs         it is ready, but its requests never end
 """
 
 from __future__ import annotations
@@ -39,6 +40,9 @@ class FakeRollout(FakeCluster):
         super().__init__()
         self.requested_paths: list[str] = []
         """What the users request each second."""
+        self.evicted = 0
+        """How many evicted pods of the first image are still listed."""
+        self.hanging = 0
         self._epoch = datetime.now(UTC)
         self._numbers = count(1)
         self._turn = 0
@@ -92,6 +96,9 @@ class FakeRollout(FakeCluster):
             ready = [(image, n) for image in self._started for n in self._ready(image)]
             self._turn += 1
             image, number = ready[self._turn % len(ready)]
+            if image == "hangs":
+                self.hanging += 1
+                return 524
             fails = image.startswith("answers-") and urlsplit(path).path == PATH
             status = int(image.split("-")[1]) if fails else 200
             entry = {
@@ -210,6 +217,11 @@ class FakeRollout(FakeCluster):
             replica_set["status"] = {"readyReplicas": len(self._ready(image))}
             self.others[f"replicasets/api-{image}"] = replica_set
             self.pods += self._pods_of(image)
+        for number in range(self.evicted):
+            evicted = self._metadata(f"evicted-{number}", next(iter(self._started)))
+            self.pods.append(
+                {"metadata": evicted, "spec": {"nodeName": ""}, "status": {"phase": "Failed"}}
+            )
         for number in self._started.get("never-ready", ()):
             about = {"involvedObject": {"name": f"api-{number}"}, "lastTimestamp": self._time(0)}
             self.others[f"events/{number}"] = about | {"reason": "Unhealthy", "message": PROBE}

@@ -45,6 +45,7 @@ class User:
         edge = serve.addresses(Home(operator.home))["HONEYDUE_EDGE"]
         self.address, ca_file = edge.split(",")
         self._trusting = ssl.create_default_context(cafile=ca_file)
+        self._clients = cycle([f"127.0.0.{number}" for number in range(1, 6)])
 
         self.reminders: list[str] = []
         """The IDs of the reminders that the API has accepted."""
@@ -52,9 +53,9 @@ class User:
     def request(
         self, host: str, method: str = "GET", path: str = "/", **headers: str
     ) -> httpx.Response:
-        with httpx.Client(
-            verify=self._trusting, trust_env=False, timeout=TIMEOUT_SECONDS
-        ) as client:
+        """Send a request. Successive ones come from different clients."""
+        transport = httpx.HTTPTransport(verify=self._trusting, local_address=next(self._clients))
+        with httpx.Client(transport=transport, trust_env=False, timeout=TIMEOUT_SECONDS) as client:
             return client.request(
                 method,
                 f"https://{self.address}{path}",

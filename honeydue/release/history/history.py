@@ -83,7 +83,7 @@ class Revision(Stored):
     failed_service: str = ""
     failing_urls: tuple[str, ...] = ()
     failing_services: tuple[str, ...] = ()
-    """The services that fail most of their requests, although not because of this release."""
+    """The services that fail a required request or most others, although not by its fault."""
     notes: tuple[str, ...] = ()
 
     @property

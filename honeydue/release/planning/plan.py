@@ -237,6 +237,17 @@ class Plan:
         """
         return bool(self.migrations) or any(one.migrations for one in self.history.unfinished)
 
+    @property
+    def affected_services(self) -> list[str]:
+        """The running public services that this run creates or restarts, or may break."""
+        restarts = self.restarts
+        return [
+            name
+            for name, service in self.settings.services.items()
+            if service.hosts and service.replicas
+            if name in restarts or name not in self.deployed_services or self.affects_the_schema
+        ]
+
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
         """Return the URLs that were broken before this deploy, so the smoke test can ignore them.
 

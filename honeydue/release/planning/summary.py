@@ -139,6 +139,17 @@ def _verification(plan: Plan) -> Iterator[Line]:
         yield Label.VERIFY, f"error rates will be monitored for {plan.verify_seconds} s"
     elif plan.restarts:
         yield Label.VERIFY, "skipped"
+    if caveat := without_smoke_test(plan):
+        yield Label.VERIFY, caveat
+
+
+def without_smoke_test(plan: Plan) -> str:
+    """Return a line about the services that this deploy can hardly verify, or ""."""
+    declared = plan.settings.services
+    names = ", ".join(name for name in plan.affected_services if not declared[name].smoke_test)
+    if plan.target or not names:
+        return ""
+    return f"without a smokeTest, only the health check is verified for {names}"
 
 
 def _drift(plan: Plan) -> Iterator[Line]:

@@ -15,7 +15,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import pulumi
 from lightkube.resources.networking_v1 import Ingress
@@ -38,6 +38,7 @@ from honeydue.release.drift import detection, revert
 from honeydue.release.history.history import Phase
 from honeydue.release.planning.next_steps import Situation, next_steps, render_tracks
 from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import without_smoke_test
 from honeydue.release.run import old_workloads, pruning
 from honeydue.release.run.announcement import announce
 from honeydue.release.run.background import Background
@@ -360,25 +361,18 @@ class ReleaseRun:
             await self._revert_drift(resources)
             await asyncio.to_thread(revert.delete_left_over, self._cluster, self._drifts, declared)
             self._recorder.note_live([self._plan.history.next_number])
-            results = await self._smoke_test(declared)
-            verified = await self._steps.run(self._verification.finish)
-            results["failing_services"] = tuple(self._verification.failing_services)
+            await self._remove_old_routes(declared)
+            results = await self._steps.run(self._verify)
             rollouts = self._plan.history.rollouts | self._rollouts
-            await self._recorder.succeed(
-                self._built.release, rollouts, verification=verified, **results
-            )
+            await self._recorder.succeed(self._built.release, rollouts, **results)
             await self._steps.run(partial(self._prune, declared))
             if (failing := results["failing_services"]) and not operation.is_from_ops():
                 deployed = self._recorder.history.deployed
-                raise OpsError(f"{deployed} is deployed, but most requests to {failing[0]} fail")
+                raise OpsError(f"{deployed} is deployed, but requests to {failing[0]} still fail")
 
         self._steps.add("verification", step(), None)
 
-    async def _smoke_test(self, declared: set[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-        """Request the public URLs. Return the failing ones and any warnings, for the history.
-
-        Raises OpsError if this deploy has broken a URL.
-        """
+    async def _remove_old_routes(self, declared: set[tuple[str, str]]) -> None:
         services = self._plan.settings.services
         old_routes = pruning.replaced_ingresses(state.objects(), declared, self._plan.settings)
         for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.
@@ -386,13 +380,30 @@ class ReleaseRun:
         old_chains = middlewares.chains(self._plan.deployed_services or services)
         if old_routes or middlewares.chains(services) != old_chains:
             await asyncio.sleep(TRAEFIK_SECONDS)  # The old routes would pass the test.
-        test = partial(smoke_test.run, services, self._hosts, self._new_hosts)
-        responses = await self._steps.run(test)
+
+    def _verify(self, report: Report) -> dict[str, Any]:
+        """Run the smoke test and the observation, and return the revision's results.
+
+        Raises OpsError if this release has broken something.
+        """
+        plan, services = self._built, self._plan.settings.services
+        responses = smoke_test.run(services, self._hosts, self._new_hosts, report)
         notes = smoke_test.judge(responses, self._failing_before)
+        verified = self._verification.finish(report)
+        if plan.verify_seconds and any(service.smoke_test for service in services.values()):
+            responses = smoke_test.run(services, self._hosts, (), report)  # now without old pods
+            notes = smoke_test.judge(responses, self._failing_before)
         for note in notes:
             pulumi.log.warn(note)
-        failing = tuple(response.url for response in responses if response.error)
-        return {"failing_urls": failing, "notes": tuple(notes)}
+        if caveat := without_smoke_test(plan):
+            verified += f". Note: {caveat}"
+        failing = smoke_test.failing_required(services, responses) & set(plan.affected_services)
+        return {
+            "verification": verified,
+            "notes": tuple(notes),
+            "failing_urls": tuple(response.url for response in responses if response.error),
+            "failing_services": tuple(sorted(failing.union(self._verification.failing_services))),
+        }
 
     async def _record_failure(self, error: OpsError, phase: Phase) -> OpsError:
         """Mark the revision `failed`, and save pod logs. Return the error with the next steps."""

@@ -21,7 +21,7 @@ from honeydue.config.services import Service
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import PlatformError, UnreachableError
-from honeydue.health.comparison import ENOUGH_REQUESTS, Baseline, Trial
+from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request, describe, long_polls, with_long_polls
 from honeydue.local.waiting import Report, no_report, wait_until
 from honeydue.release.verification import evidence
@@ -93,12 +93,14 @@ class Canary:
             self.check()
             trial = sample.update()
             line = f"{name}: canary: {describe(trial.new)}; old pods: {describe(trial.old)}"
+            if probe.pending:
+                line += f"; waiting for it to serve {', '.join(probe.pending)}"
             self.report(lines.setdefault(trial.seconds // REPORT_SECONDS, line))
             verdict = trial.verdict(self.period)
             if verdict in REASONS:
                 self._reject(REASONS[verdict], sample)
             if unserved := probe.step(trial):
-                self._reject(f"it does not serve {unserved}", sample)
+                self._reject(f"it does not respond to {unserved} with a 2xx status", sample)
         if not _ready_since(sample.new_pods):
             self._reject("it is no longer ready", sample)
         if not sample.was_read:
@@ -124,11 +126,6 @@ class Canary:
             pulumi.log.warn(
                 f"{name}: the canary was not tested on {', '.join(probe.unchecked)}, because the "
                 "requests reached no pod. A login, a rate limit or a cache can cause this."
-            )
-        if len(trial.new) + len(trial.old) < ENOUGH_REQUESTS and not self.service.smoke_test:
-            pulumi.log.warn(
-                f"{name} had too little traffic to judge its canary. To test future canaries, list "
-                f"paths that must succeed in honeydue:services.{name}, as in `smokeTest: [/login]`."
             )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import health
+from honeydue import health, suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import (
@@ -20,10 +20,12 @@ from honeydue.clients.kubernetes.objects import (
     name_of,
     node_of,
 )
+from honeydue.config.operation import NO_VERIFY, Deploy
 from honeydue.errors import ReleaseError
 from honeydue.health.requests import Request
 from honeydue.local.local_files import save_file
 from honeydue.local.threads import map_concurrently
+from honeydue.release.planning.plan import Plan
 
 LOG_LINES: Final = 2000
 """The number of log lines to save per container."""
@@ -45,6 +47,20 @@ def explain(
         f"| {line}" for pod in pods[:1] for line in last_log_lines(cluster, name_of(pod), mask, 5)
     ]
     return ReleaseError("\n  ".join(lines), service=label(pods[0]) if pods else "")
+
+
+def how_to_skip(plan: Plan) -> str:
+    """Return the line of an error that says how to apply a release whose requests look worse."""
+    wanted = plan.operation
+    if not isinstance(wanted, Deploy):
+        command = suggest.ops(f"rollback {wanted.revision} --no-verify")
+        if plan.code_only:
+            command += " --code-only"
+    elif wanted.command:
+        command = f"{wanted.command} --no-verify"
+    else:
+        command = f"{NO_VERIFY}=1 {suggest.pulumi('up')}"
+    return f"\n  If you expect this, give all users the release unverified: {command}"
 
 
 def describe_endpoints(cluster: Cluster, requests: Collection[Request]) -> list[str]:

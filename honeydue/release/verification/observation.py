@@ -10,7 +10,6 @@ import time
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from pathlib import Path
 from threading import Event, Lock
 from typing import Final
@@ -31,22 +30,24 @@ from honeydue.clients.kubernetes.objects import (
     label,
     uid_of,
 )
-from honeydue.config import operation
-from honeydue.config.operation import Deploy
 from honeydue.config.services import REDIS
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import is_in_canary
+from honeydue.diagnostics.urls import logged_path
 from honeydue.errors import OpsError, PlatformError, UnreachableError
-from honeydue.health.comparison import ENOUGH_REQUESTS, HANG_SECONDS, Baseline, most_are
-from honeydue.health.requests import Counts, Request, describe, users_get_errors, with_long_polls
+from honeydue.health import requests
+from honeydue.health.comparison import Baseline
+from honeydue.health.requests import Counts, Request, describe
 from honeydue.local.waiting import Report
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification import canary, evidence, smoke_test
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1
-LOG_SECONDS: Final = 5
-"""How often to reread the access log while requests may be hanging."""
+OLD_POD_SECONDS: Final = 20
+"""How long the observation waits for old pods to exit. An upload may keep one for minutes."""
+ALONE_SECONDS: Final = 10
+"""How much of the observation follows that exit, because new pods may depend on an old one."""
 
 
 @dataclass
@@ -81,10 +82,11 @@ class Verification:
         self._hosts = hosts
         self._failing_urls = failing_urls
         self._baselines: dict[str, Baseline] = {}
-        self._measured_at: float | None = None
+        self._has_complete_baseline = True
         self._canaries: list[Event] = []
         self._cluster = cluster
         self._plan = plan
+        self._anyway = evidence.how_to_skip(plan)
         self._period = plan.verify_seconds
         self._observations: dict[str, _Observation] = {}
         self._earlier_pods: list[Pod] = []
@@ -121,30 +123,19 @@ class Verification:
 
         Call this just before the first migration or new pod. Return the failures, for the history.
         """
-        if self._period and self._measured_at is None:
-            self._measured_at, now = time.monotonic(), datetime.now(UTC)
+        if self._period and not self._baselines:
             log = traffic.read(self._cluster, BASELINE_SECONDS)
+            self._has_complete_baseline = log.is_complete
+            checks = smoke_test.checks(self._plan.settings.services)
+            failing = [check for check in checks if check.url in self._failing_urls]
             for name in self._public_services:
                 own = traffic.served_by(self._earlier_pods_of(name), log.requests)
-                earlier = self._plan.earlier_baseline(name)
-                self._baselines[name] = Baseline(now, own, log.is_complete, earlier)
-        return {name: baseline.failures() for name, baseline in self._baselines.items()}
+                paths = [logged_path(check.url) for check in failing if check.service_name == name]
+                self._baselines[name] = Baseline(own, self._plan.earlier_baseline(name), paths)
+        return {name: baseline.failures for name, baseline in self._baselines.items()}
 
     def _earlier_pods_of(self, name: str) -> list[Pod]:
         return [pod for pod in self._earlier_pods if label(pod) == name]
-
-    @property
-    def _anyway(self) -> str:
-        """The line of an error that says how to deploy a release whose requests look worse."""
-        wanted = self._plan.operation
-        if not isinstance(wanted, Deploy):
-            command = suggest.ops(f"rollback {wanted.revision} --no-verify")
-            command += " --code-only" * self._plan.code_only
-        elif wanted.command:
-            command = f"{wanted.command} --no-verify"
-        else:
-            command = f"{operation.NO_VERIFY}=1 {suggest.pulumi('up')}"
-        return f"\n  If you expect this, give all users the release unverified: {command}"
 
     # During the rollouts
 
@@ -233,14 +224,27 @@ class Verification:
         self._choose_services()
         if not self._observations:
             return "It needed no new pods, so there were none to observe"
-        while (left := self._seconds_left()) > 0:
-            names = ", ".join(self._observations)
+        names = ", ".join(self._observations)
+        deadline = time.monotonic() + OLD_POD_SECONDS
+        while self._has_old_pods() and time.monotonic() < deadline:
+            report(f"observing {names}, and waiting up to {OLD_POD_SECONDS} s for old pods to exit")
+            time.sleep(POLL_SECONDS)
+            self._check_regularly()
+        starts = [observed.since or time.monotonic() for observed in self._observations.values()]
+        end = max(max(starts) + self._period, time.monotonic() + min(ALONE_SECONDS, self._period))
+        while (left := end - time.monotonic()) > 0:
             report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")
             time.sleep(min(POLL_SECONDS, left))
             self._check_regularly()
         self._check_pods()
-        results = "; ".join(f"{name}: {self._judge(name, report)}" for name in self._observations)
+        results = "; ".join(f"{name}: {self._judge(name)}" for name in self._observations)
         return f"Observed for {self._period} s: {results}"
+
+    def _has_old_pods(self) -> bool:
+        with suppress(UnreachableError):
+            pods = self._cluster.all(Pod)
+            return any(is_terminating(pod) and label(pod) in self._observations for pod in pods)
+        return True
 
     def _choose_services(self) -> None:
         """Select the services to watch for failures.
@@ -271,22 +275,34 @@ class Verification:
         kept = set() if self._plan.changes_the_release else {*map(uid_of, self._earlier_pods)}
         return any(uid_of(pod) not in kept for pod in observation.pods)
 
-    def _seconds_left(self) -> float:
-        latest = max(observation.since or 0 for observation in self._observations.values())
-        return latest + self._period - time.monotonic()
-
-    def _judge(self, name: str, report: Report) -> str:
+    def _judge(self, name: str) -> str:
         observation = self._observations[name]
         pods = [pod for pod in observation.pods if not has_ended(pod)]
         if observation.has_new_pods:
             self._require_ready(name, pods)
         if name not in self._public_services:
             return "no restarts"
-        log = self._read_requests(name, pods, report)
+        log = traffic.read(self._cluster, time.monotonic() - filled(observation.since))
         if not (log.is_readable or self._plan.target):
             raise PlatformError(canary.unreadable_log(name) + self._anyway)
-        self._judge_requests(name, pods, log.requests)
-        return _describe(log)
+        own = traffic.served_by(pods, log.requests)
+        own = requests.with_long_polls(own, self._baselines[name].long_polls)
+        self._judge_requests(name, pods, own)
+        return describe(own) + ("" if log.is_complete else ", but an access log was unreadable")
+
+    def _judge_requests(self, name: str, pods: list[Pod], own: list[Request]) -> None:
+        baseline = self._baselines[name]
+        if baseline.rejects(own) and (self._has_complete_baseline or not self._plan.target):
+            what = f"{name}: more requests fail than before the release"
+            what += f"\n  now:    {describe(own)}\n  before: {describe(baseline.requests)}"
+            error = evidence.explain(self._cluster, what, pods, own)
+            error.what += self._anyway
+            raise error
+        if requests.most_are("failed", requests.without_the_worst_client(own)):
+            self.failing_services.append(name)
+        if symptom := requests.symptom(own):
+            what = f"{name}: {symptom}, but the release is kept. To check: {suggest.ops('status')}"
+            pulumi.log.warn("\n  ".join([what, *evidence.describe_endpoints(self._cluster, own)]))
 
     def _require_ready(self, name: str, pods: list[Pod]) -> None:
         if not pods:
@@ -295,53 +311,6 @@ class Verification:
             probe = rollout.probe_failure(self._cluster, unready)
             what = f"{name}: a new pod is no longer ready\n  {probe}".strip()
             raise evidence.explain(self._cluster, what, unready)
-
-    def _read_requests(self, name: str, pods: list[Pod], report: Report) -> traffic.AccessLog:
-        """Return the requests of these pods. If some may be hanging, wait until they have ended."""
-        baseline, since = self._baselines[name], filled(self._observations[name].since)
-        deadline = time.monotonic() + HANG_SECONDS
-        while True:
-            seconds = time.monotonic() - since
-            log = traffic.read(self._cluster, seconds)
-            own = with_long_polls(traffic.served_by(pods, log.requests), baseline.long_polls)
-            of_any_pod = traffic.served_by([*pods, *self._earlier_pods_of(name)], log.requests)
-            has_dried_up = baseline.has_dried_up(of_any_pod, datetime.now(UTC), seconds)
-            if (log.is_readable and not has_dried_up) or time.monotonic() >= deadline:
-                return log._replace(requests=own)
-            report(f"{name}: few requests are logged; waiting up to {HANG_SECONDS} s if they hang")
-            time.sleep(LOG_SECONDS)
-            self._check_regularly()
-
-    def _judge_requests(self, name: str, pods: list[Pod], requests: list[Request]) -> None:
-        baseline = self._baselines[name]
-        broken = self._broken_endpoints(name, requests)
-        regression = baseline.regression(requests, without=broken)
-        # An older release refuses the paths that were added since, and may well be slower.
-        if regression == "failed" or (regression and not self._plan.target):
-            what = f"{name}: {canary.REASONS[regression]} than before the release"
-            what += f"\n  now:    {describe(requests)}\n  before: {_describe_before(baseline)}"
-            error = evidence.explain(self._cluster, what, pods, requests)
-            error.what += self._anyway
-            raise error
-        if most_are("failed", requests):
-            self.failing_services.append(name)
-        if users_get_errors(requests):
-            what = (
-                f"{name} had {describe(requests)}. The old code fails too, or the failures have "
-                f"stopped, so the release is kept. To check it: {suggest.ops('status')}"
-            )
-            paths = evidence.describe_endpoints(self._cluster, requests)
-            pulumi.log.warn("\n  ".join([what, *paths]))
-
-    def _broken_endpoints(self, name: str, requests: list[Request]) -> set[str]:
-        """Return the endpoints whose failures do not count against this release."""
-        # After a migration, an outage of the old pods is no excuse.
-        is_outage = self._plan.affects_the_schema and most_are("failed", requests)
-        if is_outage or not users_get_errors(requests):
-            return set()
-        log = traffic.read(self._cluster, time.monotonic() - filled(self._measured_at))
-        old = traffic.served_by(self._earlier_pods_of(name), log.requests)
-        return self._baselines[name].broken_endpoints(old)
 
     # After a failure
 
@@ -362,18 +331,3 @@ class Verification:
         with suppress(OpsError, OSError):  # A full disk must not prevent a rollback.
             return evidence.save(self._cluster, self._plan.settings.stack, names, reason)
         return None
-
-
-def _describe(log: traffic.AccessLog) -> str:
-    if not log.is_complete:
-        return f"{describe(log.requests)}, but not every access log could be read"
-    if len(log.requests) < ENOUGH_REQUESTS:
-        return f"too little traffic to judge ({describe(log.requests)})"
-    return describe(log.requests)
-
-
-def _describe_before(baseline: Baseline) -> str:
-    counts = baseline.failures()
-    if counts == Counts.of(baseline.requests):
-        return describe(baseline.requests)
-    return f"{counts.requests:,} requests: {counts.affected:,} failed"

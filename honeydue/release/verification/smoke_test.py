@@ -24,13 +24,18 @@ _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(PASSWORDS, (401,)),
     **dict.fromkeys(("ipAllowList", "ipWhiteList"), (403,)),
     **dict.fromkeys(("rateLimit", "inFlightReq"), (429,)),
-    **dict.fromkeys(("redirectRegex", "redirectScheme"), _REDIRECTS),
+    "redirectRegex": _REDIRECTS,
     "forwardAuth": (401, 403, *_REDIRECTS),
+}
+"""The HTTP statuses with which each kind of middleware stops a request."""
+_TOLERATED: Final[Mapping[str, tuple[int, ...]]] = {
+    **_STATUSES,
+    "redirectScheme": _REDIRECTS,
     # These rewrite the path, so the request does not reach the pod's health check.
     **dict.fromkeys(("addPrefix", "stripPrefix", "stripPrefixRegex"), (404,)),
     **dict.fromkeys(("replacePath", "replacePathRegex"), (404,)),
 }
-"""The HTTP statuses that each kind of middleware is expected to cause."""
+"""The statuses that a middleware may cause for a URL that is not in `smokeTest`."""
 
 
 def checks(declared: Services) -> list[UrlCheck]:
@@ -50,7 +55,7 @@ def checks(declared: Services) -> list[UrlCheck]:
     for route, chain in middlewares.chains(declared).items():
         if _has_a_password(chain) and declared[route.service_name].replicas and route not in routes:
             routes.append(route)
-    return [_check(route, middlewares.applying_to(route, declared)) for route in routes]
+    return [_check(route, declared) for route in routes]
 
 
 def _own_routes(service: Service, declared: Services) -> list[Route]:
@@ -69,7 +74,7 @@ def extra_checks(declared: Services, name: str, hosts: Collection[str]) -> list[
         for route in _own_routes(declared[name], declared)
         if route.path in declared[name].smoke_test and route.host in hosts
     }
-    return [_check(route, middlewares.applying_to(route, declared)) for route in routes.values()]
+    return [_check(route, declared) for route in routes.values()]
 
 
 def public_urls(declared: Services) -> list[str]:
@@ -77,11 +82,23 @@ def public_urls(declared: Services) -> list[str]:
     return sorted(one.url for one in checks(declared))
 
 
-def _check(route: Route, chain: list[Middleware]) -> UrlCheck:
-    statuses = [status for entry in chain for status in _STATUSES.get(entry.kind, ())]
-    statuses += [entry.options.get("rejectStatusCode", 0) for entry in chain]
+def _check(route: Route, declared: Services) -> UrlCheck:
+    chain = middlewares.applying_to(route, declared)
+    is_required = route.path in declared[route.service_name].smoke_test
+    statuses: list[int] = []
+    for entry in chain:
+        statuses += (_STATUSES if is_required else _TOLERATED).get(entry.kind, ())
+        if status := entry.options.get("rejectStatusCode"):
+            statuses.append(status)
     url = f"https://{route.host}{route.path}"
-    return UrlCheck(route.service_name, url, [*filter(None, statuses)], _has_a_password(chain))
+    return UrlCheck(route.service_name, url, statuses, _has_a_password(chain), is_required)
+
+
+def failing_required(declared: Services, results: list[UrlResult]) -> set[str]:
+    """Return the services that have failed a request for one of their `smokeTest` paths."""
+    required = {check.url for check in checks(declared) if check.is_required}
+    failed = [result for result in results if result.error and result.reached_cluster]
+    return {result.service_name for result in failed if result.url in required}
 
 
 def _has_a_password(chain: list[Middleware]) -> bool:

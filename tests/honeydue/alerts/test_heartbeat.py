@@ -7,12 +7,14 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import count, groupby
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
+from hypothesis import given, strategies
 from werkzeug.wrappers import Response
 
 from honeydue import health
@@ -26,6 +28,7 @@ from honeydue.suggest import Shell
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
+from tests.support import sampling
 
 START = datetime(2027, 1, 5, 12, tzinfo=UTC)
 MINUTE = timedelta(minutes=1)
@@ -58,6 +61,7 @@ class World:
 
     def heal(self) -> None:
         self.status = 200
+        self.clients = 5
         self.container: Any = {"restartCount": 0, "started": True, "state": {"running": {}}}
         pod = READY | {"podIP": "10.42.0.5", "containerStatuses": [self.container]}
         self.objects: Any = defaultdict(
@@ -72,8 +76,12 @@ class World:
             return json.dumps({"items": self.objects[kind]})
         entry = {"ServiceAddr": "10.42.0.5:80", "Duration": 1, "RequestPath": "/reset/s3cret"}
         return "\n".join(
-            json.dumps(entry | {"StartUTC": at.isoformat(), "DownstreamStatus": status})
-            for at, status in self.log
+            json.dumps(
+                entry
+                | {"StartUTC": at.isoformat(), "DownstreamStatus": status}
+                | {"ClientHost": f"192.0.2.{number % self.clients}"}
+            )
+            for number, (at, status) in enumerate(self.log)
             if self.now - at < 5 * MINUTE
         )
 
@@ -85,7 +93,7 @@ class World:
             self.log += [(self.now, self.status)] * 30
             found = Monitor(CONFIG, self.get).problems(self.now)
             own = [problem for problem in found if problem.urgent == urgent]
-            pings += self.alerts[urgent].pings(own)
+            pings += self.alerts[urgent].pings(own, {problem.hides for problem in found})
         return ["" if is_success else text for is_success, text in pings]
 
 
@@ -143,6 +151,7 @@ def test_a_hang_raises_the_alert_within_five_minutes_even_if_no_client_gives_up(
             at = world.now - timedelta(seconds=second)
             status, seconds = (499, 100) if at >= began else (200, 0)
             entry = {"ServiceAddr": "10.42.0.5:80", "StartUTC": at.isoformat()}
+            entry["ClientHost"] = f"192.0.2.{second % 5}"
             if 0 <= second - seconds < 300:
                 entries.append(entry | {"DownstreamStatus": status, "Duration": seconds * 1e9})
         return "\n".join(map(json.dumps, entries))
@@ -163,6 +172,65 @@ def test_a_burst_of_errors_and_a_slowly_starting_singleton_raise_no_alert() -> N
     unavailable(world)
     world.container["started"] = False
     assert not any(pings + world.after(8))
+
+
+def test_the_errors_of_one_client_raise_only_the_warning() -> None:
+    world = World()
+    world.status, world.clients = 500, 1
+    assert not any(world.after(8))
+    assert "one client" in world.after(3, urgent=False)[-1]
+
+
+@pytest.mark.sampled
+@sampling.examples(15)
+@given(
+    strategies.lists(
+        strategies.tuples(
+            strategies.sampled_from(["/log?", "/pods", "traefik", "nothing"]),
+            strategies.sampled_from([OSError, RecursionError]),
+        ),
+        min_size=3,
+        max_size=6,
+    ),
+    strategies.booleans(),
+)
+def test_invariant_17_a_failed_measurement_resolves_no_alert(
+    rounds: list[tuple[str, type[Exception]]], restarts: bool
+) -> None:
+    def get(broken: str, error: type[Exception], path: str) -> str:
+        if broken in path:
+            raise error
+        return World.get(world, path)
+
+    world = World()
+    errors(world)
+    assert world.after(3)[-1]
+    if restarts:
+        world.alerts[True] = Alert()
+    for broken, error in rounds:
+        with mock.patch.object(world, "get", partial(get, broken, error)):
+            assert world.after(1)[-1:] != [""]
+
+
+def test_a_blocked_url_holds_only_its_own_alert() -> None:
+    alert = Alert()
+    for _ in range(3):
+        alert.pings([Problem("https://a/", "fails", "", "")])
+    assert not any(alert.pings([], ["https://a/"]) for _ in range(9))
+    assert alert.pings([], ["https://b/"])[-1][0]
+
+
+def test_the_alert_for_a_dead_node_lists_the_records_to_rename() -> None:
+    config = replace(CONFIG, nodes=["node-1", "node-2"], hosts=["api.test"])
+    (problem,) = Monitor(config, World().get).problems(START)
+    assert "api.test → node-2.api.test" in problem.fix
+
+
+def test_an_evicted_standby_is_no_copy_on_another_node() -> None:
+    info = {"slave0": "state=online,offset=1,lag=0", "master_repl_offset": "1"}
+    pods = [item(name, spec={"nodeName": "a"}) for name in ("redis", "redis-standby")]
+    pods.append(item("redis-standby", spec={"nodeName": "b"}, status={"phase": "Failed"}))
+    assert health.standby_problem(info, pods)
 
 
 def test_maintenance_excuses_only_a_drained_node_and_not_for_ever() -> None:

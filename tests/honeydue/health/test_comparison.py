@@ -11,9 +11,10 @@ from statistics import median
 from typing import Final, NamedTuple
 
 import pytest
+from hypothesis import given, strategies
 
-from honeydue.health.comparison import QUIET_SECONDS, Baseline, Trial, most_are, p_value
-from honeydue.health.requests import Counts, Outcome, Request
+from honeydue.health.comparison import OVERTIME_SECONDS, QUIET_SECONDS, Baseline, Trial, p_value
+from honeydue.health.requests import Counts, Outcome, Request, users_get_errors
 from tests.support import sampling
 
 START: Final = datetime(2026, 12, 1, 3, tzinfo=UTC)
@@ -59,13 +60,15 @@ def deploy(
         while (start := start + chance.expovariate(per_second)) < end:
             address = pod or next_pod()
             outcome, seconds, path = behave(start, address == "new", chance)
-            yield Request(START + timedelta(seconds=start), address, seconds, outcome, path=path)
+            client = "broken" if path == "/export" else str(int(start * 1000) % 20)
+            at = START + timedelta(seconds=start)
+            yield Request(at, address, seconds, outcome, path=path, client=client)
 
     def logged(pod: str, second: float) -> list[Request]:
         now = START + timedelta(seconds=second)
         return [one for one in sent if one.address == pod and one.ended <= now]
 
-    baseline = Baseline(START, [one for one in arrivals(-60, 0, "old") if one.ended <= START])
+    baseline = Baseline([one for one in arrivals(-300, 0, "old") if one.ended <= START])
     trial = Trial(baseline=baseline, since=START, share=1 / (old_pods + 1))
     sent: list[Request] = []
     second, verdict = 0, "wait"
@@ -77,10 +80,7 @@ def deploy(
     if verdict != "promote":
         return Result("canary", count, second)
     sent += arrivals(second, end := max(second + 20, period), "new")
-    new = logged("new", end)
-    fails = baseline.regression(new, baseline.broken_endpoints(trial.old)) or most_are(
-        "failed", new
-    )
+    fails = baseline.rejects(logged("new", end))
     return Result("observation" if fails else "", count, second)
 
 
@@ -102,7 +102,6 @@ GOOD: Final[dict[str, Behaviour]] = {
     "10 % 5xx": lambda _, __, chance: FAILED if chance.random() < 0.1 else OK,
     "a scanner for 20 s": scanner,
     "a slow database for 20 s": lambda at, _, chance: SLOW if 10 < at < 30 else noisy(chance),
-    "no database for 20 s": lambda at, _, chance: FAILED if 10 < at < 30 else noisy(chance),
     "slow for its first 8 s": lambda at, new, chance: SLOW if new and at < 8 else noisy(chance),
     "a client starts to call a broken path": broken_client,
 }
@@ -141,13 +140,13 @@ def test_the_canary_rejects_a_partly_broken_release(response: Response, rate: fl
     assert {deploy(seed, 10, behave).rejected_by for seed in range(20)} == {"canary"}
 
 
-@pytest.mark.parametrize("response", [FAILED, REFUSED, SLOW, HANGS, OK])
-def test_a_canary_without_old_pods_is_judged_against_the_baseline(response: Response) -> None:
+@pytest.mark.parametrize("response", [FAILED, REFUSED, SLOW, OK])
+def test_without_old_pods_only_failures_reject_a_canary(response: Response) -> None:
     result = deploy(0, 3, lambda _, is_new, __: response if is_new else OK, old_pods=0)
-    assert result.rejected_by == ("" if response == OK else "canary")
+    assert result.rejected_by == ("canary" if response == FAILED else "")
 
 
-@pytest.mark.parametrize(("response", "rate"), [(FAILED, 1), (FAILED, 0.3), (HANGS, 1), (SLOW, 1)])
+@pytest.mark.parametrize(("response", "rate"), [(FAILED, 1), (FAILED, 0.3)])
 @pytest.mark.gate
 def test_a_migration_that_breaks_old_and_new_pods_is_rejected(
     response: Response, rate: float
@@ -172,21 +171,8 @@ def test_neither_a_quiet_service_nor_a_fix_waits_for_the_canary(
 
 
 def requests(count: int, outcome: Outcome, path: str = "/", second: int = 0) -> list[Request]:
-    return [Request(START + timedelta(seconds=second), "", 0, outcome, path=path)] * count
-
-
-def test_an_outage_that_has_ended_excuses_nothing() -> None:
-    healthy = requests(30, "ok", second=-5)
-    assert not Baseline(START, healthy, earlier=Counts(90, 100)).failures().affected
-    assert not Baseline(START, requests(500, "failed", second=-20) + healthy).failures().affected
-
-
-def test_only_a_trustworthy_baseline_shows_that_a_path_never_worked() -> None:
-    old = requests(5, "failed", "/export") + requests(5, "failed", "/tasks")
-    baseline = Baseline(START, requests(1, "ok", "/tasks"))
-    assert baseline.broken_endpoints(old) == {"GET /export"}
-    assert not replace(baseline, is_complete=False).broken_endpoints(old)
-    assert not replace(baseline, earlier=Counts()).broken_endpoints(old)
+    at = START + timedelta(seconds=second)
+    return [Request(at, "", 0, outcome, path=path, client=str(number)) for number in range(count)]
 
 
 @pytest.mark.parametrize(
@@ -200,21 +186,119 @@ def test_only_a_trustworthy_baseline_shows_that_a_path_never_worked() -> None:
 def test_a_canary_is_not_blamed_for_the_requests_that_it_gets(
     new: list[Request], old: list[Request]
 ) -> None:
-    trial = Trial(baseline=Baseline(START), since=START, seconds=60, share=1 / 4)
+    trial = Trial(baseline=Baseline(), since=START, seconds=60, share=1 / 4)
     assert replace(trial, new=new, old=old + requests(60, "ok")).verdict(60) == "promote"
 
 
-def test_a_missing_or_tainted_baseline_excuses_nothing() -> None:
-    assert Baseline(START).regression((requests(4, "ok") + requests(1, "failed")) * 50) == "failed"
-    refused = requests(50, "refused")
-    assert Baseline(START, refused, earlier=Counts(0, 50)).regression(refused) == "refused"
-
-
-def test_traffic_that_came_in_bursts_is_missed_too() -> None:
-    bursts = [one for second in range(-60, 0, 5) for one in requests(5, "ok", second=second)]
-    assert Baseline(START, bursts).has_dried_up([], START + timedelta(seconds=60), 60)
-
-
 def test_a_canary_that_refuses_connections_is_rejected_although_retries_hide_it() -> None:
-    trial = Trial(baseline=Baseline(START), since=START, share=1 / 4, old=requests(36, "ok"))
+    trial = Trial(baseline=Baseline(), since=START, share=1 / 4, old=requests(36, "ok"))
     assert replace(trial, seconds=12).verdict(60) == "missing"
+
+
+def test_only_an_outage_that_lasts_and_that_no_deploy_has_caused_excuses_failures() -> None:
+    outage = requests(50, "failed", second=-200)
+    assert not Baseline(outage).rejects(outage)
+    assert Baseline().rejects(outage)
+    assert Baseline(outage + requests(5, "ok")).rejects(outage)
+    assert Baseline(outage, earlier=Counts(0, 50)).rejects(outage)
+
+
+def test_our_own_requests_for_a_path_that_already_failed_reject_nothing() -> None:
+    assert not Baseline(failing_paths=["/broken"]).rejects(requests(50, "failed", "/broken"))
+
+
+def any_requests(
+    clients: list[str], outcomes: list[Outcome]
+) -> strategies.SearchStrategy[list[Request]]:
+    request = strategies.builds(
+        Request,
+        at=strategies.integers(0, 90).map(lambda second: START + timedelta(seconds=second)),
+        address=strategies.just(""),
+        seconds=strategies.sampled_from([0.1, 3, 100]),
+        outcome=strategies.sampled_from(outcomes),
+        client=strategies.sampled_from(clients),
+    )
+    bursts = strategies.lists(strategies.tuples(request, strategies.integers(1, 30)), max_size=5)
+    return bursts.map(lambda drawn: [item for item, count in drawn for _ in range(count)])
+
+
+ANYTHING: Final = any_requests(["anna", "ben"], ["ok", "failed", "slow", "refused"])
+
+
+@pytest.mark.sampled
+@sampling.examples(60)
+@given(
+    ANYTHING,
+    any_requests(["anna", "ben"], ["ok", "slow", "refused"]),
+    any_requests(["scanner"], ["failed", "ok"]),
+)
+def test_invariant_16_one_client_decides_nothing(
+    before: list[Request], users: list[Request], scanner: list[Request]
+) -> None:
+    assert not users_get_errors(users + scanner)
+    trial = Trial(baseline=Baseline(before), since=START, seconds=90, share=1, new=users + scanner)
+    assert trial.verdict(60) == "promote"
+
+
+@pytest.mark.sampled
+@sampling.examples(60)
+@given(ANYTHING, ANYTHING, ANYTHING, strategies.sampled_from([1, 1 / 2, 1 / 4]))
+def test_invariant_18_a_canary_has_a_verdict_after_its_overtime(
+    before: list[Request], new: list[Request], old: list[Request], share: float
+) -> None:
+    trial = Trial(baseline=Baseline(before), since=START, share=share, new=new, old=old)
+    assert replace(trial, seconds=5 + OVERTIME_SECONDS).verdict(5) != "wait"
+
+
+def quiet_traffic(chance: random.Random, sessions_an_hour: int) -> Iterator[Request]:
+    """Yield ten minutes of sessions. A scanner and an expired token appear during the deploy."""
+
+    def burst(client: str, at: float, outcomes: list[Outcome], pause: float) -> Iterator[Request]:
+        for outcome in outcomes:
+            at += chance.expovariate(1 / pause)
+            path = f"/{chance.randrange(1000 if client == 'scanner' else 5)}"
+            yield Request(
+                START + timedelta(seconds=at), "", 0.05, outcome, path=path, client=client
+            )
+
+    for number in range(sessions_an_hour):
+        if (began := chance.uniform(-400, 3200)) < 200:
+            outcomes = [noisy(chance)[0] for _ in range(chance.randint(3, 30))]
+            yield from burst(f"user {number}", began, outcomes, 2)
+    yield from burst("expired", chance.uniform(0, 60), ["refused"] * 6, 0.5)
+    scan: list[Outcome] = ["failed"] * chance.randint(12, 40)
+    yield from burst("scanner", chance.uniform(0, 60), scan, 0.3)
+
+
+def rejects_a_quiet_release(seed: int, sessions_an_hour: int) -> bool:
+    chance = random.Random(seed)
+    log = sorted(quiet_traffic(chance, sessions_an_hour), key=lambda request: request.at)
+    pods = chance.choice([1, 2, 4])
+    turns = [chance.randrange(pods) for _ in range(3)]
+
+    def between(start: int, end: int) -> list[Request]:
+        return [request for request in log if start <= (request.at - START).total_seconds() < end]
+
+    baseline, second, verdict = Baseline(between(-300, 0)), 0, "wait"
+    new: list[Request] = []
+    old: list[Request] = []
+    while verdict == "wait":
+        for request in between(second, second + 1):
+            proxy = chance.randrange(3)
+            turns[proxy] += 1
+            (old if turns[proxy] % pods else new).append(request)
+        second += 1
+        trial = Trial(baseline=baseline, since=START, share=1 / pods, new=new, old=old)
+        verdict = replace(trial, seconds=second).verdict(60)
+    return verdict != "promote" or baseline.rejects(new + between(second, max(second + 40, 60)))
+
+
+@pytest.mark.gate
+@pytest.mark.sampled
+@pytest.mark.parametrize("sessions_an_hour", [0, 10, 100])
+def test_a_quiet_production_rejects_under_one_percent_of_good_releases(
+    sessions_an_hour: int,
+) -> None:
+    results = [rejects_a_quiet_release(seed, sessions_an_hour) for seed in sampling.seeds(300)]
+    print(f"{sum(results)} of {len(results)} were rejected")
+    assert sum(results) < len(results) / 100

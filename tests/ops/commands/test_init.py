@@ -19,7 +19,7 @@ from ops.commands import init
 from ops.pulumi import passphrase
 from ops.pulumi.cli import Cli
 from ops.pulumi.stack import Stack
-from ops.setup import answers, questions
+from ops.setup import answers, questions, safeguards
 from rehearsal import images
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
@@ -122,8 +122,10 @@ def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
         *("AB12CD34EF", "TEAM123456", "com.honeydue.app"),
         *("builds-token", "nodes-token", "correct-horse-battery", "mail-password", "~/AuthKey.p8"),
         *("no", "yes", f"{url}/{'f' * 36}", urgent, urgent, warning),
+        *("api/version/", "/api/version/"),
     )
     init.init(Stack("prod", clone))
+    assert Stack("prod", clone).settings.services["api"].smoke_test == ("/api/version/",)
     for check in CHECKS.values():
         assert [ping.is_success for ping in healthchecks.pings(check)] == [True, False]
     written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]
@@ -316,3 +318,10 @@ def test_the_trial_needs_only_two_tokens_and_does_not_reuse_productions_ssh_key(
     settings = stack.settings.checked()
     assert settings.hosts == ["honeydue-trial.honeydue.test"]
     assert settings.operator.ssh_public_key.split()[1] not in SSH_KEY
+
+
+def test_a_declined_smoke_test_is_not_asked_for_again(prod: FakeProduction, answer: Answer) -> None:
+    answer("none")
+    for _ in range(2):
+        safeguards.ask_for_a_smoke_test(prod.stack)
+    assert prod.setting("honeydue:services.api.smokeTest") == []

@@ -126,9 +126,12 @@ def test_a_failing_url_is_blamed_on_the_release_unless_it_has_no_route(
     assert (finding.kind, finding.service) == (kind, "api")
 
 
-@pytest.mark.parametrize(("status", "blamed"), [(200, []), (499, [(Kind.RELEASE, "api")])])
+@pytest.mark.parametrize(
+    ("status", "clients", "blamed"),
+    [(200, 2, []), (499, 2, [(Kind.RELEASE, "api", True)]), (499, 1, [(Kind.OTHER, "", False)])],
+)
 def test_requests_that_hang_until_cloudflare_gives_up_are_blamed_on_their_service(
-    unedited: FakeStack, status: int, blamed: list[tuple[Kind, str]]
+    unedited: FakeStack, status: int, clients: int, blamed: list[tuple[Kind, str, bool]]
 ) -> None:
     entry = {
         "StartUTC": ago(2),
@@ -137,9 +140,10 @@ def test_requests_that_hang_until_cloudflare_gives_up_are_blamed_on_their_servic
         "ServiceAddr": "10.42.0.5:8000",
         "ServiceName": "honeydue-api-http@kubernetes",
     }
-    traefik = running("traefik", f"{json.dumps(entry)}\n" * 10)
+    entries = [entry | {"ClientHost": f"192.0.2.{number % clients}"} for number in range(10)]
+    traefik = running("traefik", "\n".join(map(json.dumps, entries)))
     lines = checks.CLUSTER_CHECKS["requests"](snapshot_of(unedited, running("api")), traefik)
-    assert [(finding.kind, finding.service) for finding in findings(lines)] == blamed
+    assert [(found.kind, found.service, found.critical) for found in findings(lines)] == blamed
 
 
 @pytest.mark.parametrize(

@@ -156,7 +156,9 @@ def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_
             super().install(monkeypatch)
             monkeypatch.setattr(Verification, "finish", finish)
 
-    with pytest.raises(OpsError, match=r"revision 2 .* is deployed, but most requests to api fail"):
+    with pytest.raises(
+        OpsError, match=r"revision 2 .* is deployed, but requests to api still fail"
+    ):
         release(monkeypatch, StillFailing())
 
 

@@ -201,9 +201,18 @@ def test_a_canary_with_the_errors_of_the_old_pod_is_promoted(simulate: Simulate)
         assert cluster.spec[field] == before[field]
 
 
+def test_evicted_pods_do_not_excuse_a_canary_that_hangs(simulate: Simulate) -> None:
+    cluster = simulate()
+    cluster.requested_paths, cluster.evicted = [PATH] * 3, 10
+    with pytest.raises(ReleaseError, match="hangs"):
+        deploy(cluster, "hangs")
+    assert cluster.hanging <= 25
+
+
 @pytest.mark.gate
+@pytest.mark.parametrize("image", ["answers-500", "answers-401", "answers-302", "hangs"])
 def test_smoke_test_paths_protect_a_production_without_traffic(
-    simulate: Simulate, monkeypatch: pytest.MonkeyPatch
+    simulate: Simulate, monkeypatch: pytest.MonkeyPatch, image: str
 ) -> None:
     cluster = simulate(replicas=1)
 
@@ -217,8 +226,9 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond)
     monkeypatch.setattr(canary_probe, "Thread", without_a_thread)
     plan = after({}).plan(edited(RELEASE, {"services.api.smokeTest": [PATH]}))
-    with pytest.raises(ReleaseError, match=f"GET {PATH}"):
-        deploy(cluster, "answers-500", plan)
+    with pytest.raises(ReleaseError):
+        deploy(cluster, image, plan)
+    assert cluster.running == {"old": 1}
     deploy(cluster, "fixed", plan)
     assert cluster.running == {"fixed": 1}
 

@@ -23,18 +23,25 @@ OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
         ([OK], [], "served"),
         ([], [OK] * 90, "rejected"),
         ([replace(OK, outcome="refused")] * 30, [], "rejected"),
+        ([replace(OK, status=302)] * 30, [], "rejected"),
         ([], [OK], "unchecked"),
     ],
-    ids=["it works", "it hangs", "it returns 404", "Cloudflare caches it"],
+    ids=["it works", "it hangs", "it returns 404", "it redirects", "Cloudflare caches it"],
 )
 def test_only_the_canarys_own_response_counts(
     monkeypatch: pytest.MonkeyPatch, new: list[Request], old: list[Request], result: str
 ) -> None:
     monkeypatch.setattr(CanaryProbe, "_send", lambda *_: None)
     probe = CanaryProbe([UrlCheck("api", "https://api.honeydue.test/café?page=1")])
-    trial = Trial(baseline=Baseline(NOW), since=NOW, share=1 / 4, new=new, old=old)
+    trial = Trial(baseline=Baseline(), since=NOW, share=1 / 4, new=new, old=old)
     assert not probe.step(trial)
     assert bool(probe.pending) == (result != "served")
     rejected = probe.step(replace(trial, seconds=31))
     results = {"rejected": rejected, "served": probe.served, "unchecked": probe.unchecked}
     assert [*filter(results.get, results)] == [result]
+
+
+def test_all_paths_share_one_deadline() -> None:
+    probe = CanaryProbe([UrlCheck("api", f"https://api.honeydue.test/{path}") for path in "abc"])
+    probe.step(Trial(baseline=Baseline(), since=NOW, share=1 / 4, seconds=30))
+    assert not probe.pending

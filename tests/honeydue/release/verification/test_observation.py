@@ -44,6 +44,8 @@ class World:
     later: list[Response] = field(default_factory=list)
     """The responses, in turn, after the first `change` seconds. Three requests arrive a second."""
     change: float = 30
+    old_pod_exits_at: float = 0
+    clients: int = 7
     has_a_log: bool = True
     container: dict[str, Any] = field(default_factory=lambda: {"state": {"running": {}}})
     after_half_a_minute: dict[str, Any] = field(default_factory=dict)
@@ -75,6 +77,10 @@ class World:
         return typed(kind, copy.deepcopy({"metadata": about, **fields}))
 
     def all(self, kind: Any, **_: object) -> list[Any]:
+        if kind is Pod and self.now < self.old_pod_exits_at:
+            old = self.get(Pod)
+            old.metadata.deletionTimestamp = self.clock(UTC)
+            return [self.get(Pod), old]
         return [self.get(kind)] if kind in (Pod, Secret, Deployment, ReplicaSet) else []
 
     def log(self, *_: object, **__: object) -> str:
@@ -89,7 +95,9 @@ class World:
             outcome, duration, path = responses[number % len(responses)]
             if self.now - seconds <= number / 3 + duration <= self.now:
                 at = self.clock(UTC) + timedelta(seconds=number / 3 - self.now)
-                yield Request(at, "10.42.0.1", duration, outcome, path=path)
+                yield Request(
+                    at, "10.42.0.1", duration, outcome, path=path, client=str(number % self.clients)
+                )
 
     def access_log(self, _: object, seconds: float) -> AccessLog:
         requests = [*self._requests(seconds)] * self.has_a_log
@@ -108,8 +116,6 @@ def start(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Start:
         monkeypatch.setattr("honeydue.release.verification.observation.time", world)
         monkeypatch.setattr("honeydue.diagnostics.traffic.read", world.access_log)
         monkeypatch.setattr("honeydue.application.rollout.wait", mock.Mock())
-        clock = mock.Mock(now=world.clock)
-        monkeypatch.setattr("honeydue.release.verification.observation.datetime", clock)
         verification = Verification(world, plan or after({}).plan(MIGRATION))
         verification.start(no_report)
         verification.measure_baseline()
@@ -134,7 +140,7 @@ def test_services_are_observed_concurrently(start: Start) -> None:
         ({"container": {"state": {"terminated": {"exitCode": 1}}}}, "code 1"),
         ({"is_ready": False}, "no longer ready"),
         ({"later": [FAILED]}, "180 requests: 92 failed"),
-        ({"later": [("failed", 100, "/planted-secret")]}, "more requests fail"),
+        ({"later": [("failed", 10, "/planted-secret")]}, "more requests fail"),
         ({"has_a_log": False}, "could not be verified"),
         ({"image": "restored by kubectl rollout undo"}, "changed manually"),
     ],
@@ -168,9 +174,8 @@ def test_the_logs_of_an_interrupted_deploy_are_saved_before_its_rollback(
     assert "cannot log in with [secret]" in file.read_text()
 
 
-def test_a_path_that_the_old_code_fails_too_is_only_a_warning(start: Start) -> None:
-    world = World()
-    world.later = [*world.before * 2, ("failed", 0, "/export")]
+def test_the_errors_of_one_client_are_only_a_warning(start: Start) -> None:
+    world = World(clients=1, later=[("failed", 0, "/export")])
     verification = start(world, after({}).plan(SETTING))
     verification.roll_out("api", no_report)
     with mock.patch("pulumi.log.warn") as warn:
@@ -181,7 +186,7 @@ def test_a_path_that_the_old_code_fails_too_is_only_a_warning(start: Start) -> N
 
 PATHS = st.sampled_from(["/a", "/b", "/c"])
 RESPONSES = st.tuples(st.sampled_from(["ok", "failed", "refused"]), st.just(0), PATHS)
-FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
+FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5]), PATHS)
 
 
 @pytest.mark.sampled
@@ -191,7 +196,7 @@ FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
         World,
         before=st.lists(RESPONSES, min_size=1, max_size=4),
         later=st.tuples(FAILURES, FAILURES, FAILURES, RESPONSES).map(list),
-        change=st.integers(1, 40),
+        change=st.integers(1, 30),
     ),
     stored=st.none() | st.builds(Counts, st.integers(0, 100), st.just(100)),
     migrates=st.booleans(),
@@ -200,7 +205,7 @@ FAILURES = st.tuples(st.just("failed"), st.sampled_from([0, 5, 30, 100]), PATHS)
 def test_invariant_11_no_deploy_passes_while_most_requests_fail(
     start: Start, world: World, stored: Counts | None, migrates: bool
 ) -> None:
-    """No earlier traffic, stored baseline, choice of paths or patience of clients excuses that."""
+    """No earlier traffic, stored baseline or choice of paths excuses that."""
     production = after({})
     if stored:
         failed = production.run(production.plan(MIGRATION), "fails halfway").history
@@ -210,3 +215,47 @@ def test_invariant_11_no_deploy_passes_while_most_requests_fail(
     with suppress(OpsError):
         verification.finish(no_report)
         assert verification.failing_services == ["api"]
+
+
+WORLDS = st.builds(
+    World,
+    before=st.lists(RESPONSES, min_size=1, max_size=3),
+    later=st.lists(RESPONSES | st.just(("failed", 100, "/hangs")), max_size=3),
+    change=st.integers(0, 10),
+    has_a_log=st.booleans(),
+)
+BRIEF = {"verifySeconds": 12}
+
+
+@pytest.mark.sampled
+@sampling.examples(15)
+@given(world=WORLDS)
+def test_invariant_18_no_traffic_prolongs_the_observation(start: Start, world: World) -> None:
+    verification = start(world, after({}).plan(edited(SETTING, BRIEF)))
+    verification.roll_out("api", no_report)
+    lines: list[str] = []
+    with suppress(OpsError):
+        verification.finish(lines.append)
+    assert (world.now, len(lines)) == (13, 12), "it reports each second of its wait"
+
+
+@pytest.mark.sampled
+@sampling.examples(15)
+@given(world=WORLDS)
+def test_invariant_17_an_unreadable_log_blocks_no_restore(start: Start, world: World) -> None:
+    verification = start(world, after(BRIEF, BRIEF | {"release": "bbbbbbb"}).plan_rollback())
+    world.has_a_log = not world.has_a_log
+    verification.roll_out("api", no_report)
+    assert verification.finish(no_report).startswith("Observed")
+
+
+@pytest.mark.parametrize(("exits_at", "end"), [(8, 18), (660, 31)])
+def test_the_observation_outlasts_the_old_pods_unless_they_linger(
+    start: Start, exits_at: int, end: int
+) -> None:
+    verification = start(
+        world := World(old_pod_exits_at=exits_at), after({}).plan(edited(SETTING, BRIEF))
+    )
+    verification.roll_out("api", no_report)
+    verification.finish(no_report)
+    assert world.now == end

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import astuple, replace
 
 import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
 from honeydue import health
+from honeydue.alerts import monitor
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError
@@ -27,7 +28,8 @@ def site() -> Iterator[str]:
     def respond(request: Request) -> Response:
         if request.path == "/hang":
             time.sleep(2)
-        targets = {"/loop": "/loop", "/away": NOBODY, "/hang": "/200"}
+        targets = {"/loop": "/loop", "/away": NOBODY, "/hang": "/200", "/login": "/200"}
+        targets["/access"] = "https://team.cloudflareaccess.com/"
         if request.path in targets:
             return redirect(targets[request.path])
         return Response(status=int(request.path[1:]))
@@ -78,3 +80,21 @@ def test_a_route_with_a_password_must_ask_for_it(
     monkeypatch.setattr(urls, "_request", at_the_site)
     responses = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
     assert [response.error for response in responses] == ["", health.OPEN if status == 200 else ""]
+
+
+@pytest.mark.parametrize(
+    ("path", "is_required", "fails"),
+    [("204", True, False), ("login", False, False), ("login", True, True), ("access", True, False)],
+)
+def test_a_required_path_must_itself_return_2xx_for_a_deploy_and_for_the_heartbeat(
+    site: str, path: str, is_required: bool, fails: bool
+) -> None:
+    check = UrlCheck("api", f"{site}/{path}", is_required=is_required)
+    (result,) = urls.check([check])
+    assert (bool(result.error), bool(result.blocked)) == (fails, path == "access")
+    assert bool(monitor.check_url(*astuple(check))) == fails
+
+
+def test_a_required_path_behind_a_password_is_reported_as_not_checked(site: str) -> None:
+    results = urls.check([UrlCheck("api", f"{site}/401", [401], is_required=True)])
+    assert "was not checked" in smoke_test.judge(results, [])[0]
