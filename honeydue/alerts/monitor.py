@@ -221,7 +221,7 @@ class Monitor:
 def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:
     lines = [
         "From a phone: at https://dash.cloudflare.com, open DNS, Records, and search for "
-        f'the comment "{node},". Rename these records, and do not delete them:',
+        f'the comment "{node},". Unless a record is the last with its name, rename it:',
         *(f"  {host} → {node}.{host}" for host in hosts),
     ]
     return "".join(f"\n       {line}" for line in lines)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from hcloud.servers import Server
@@ -37,6 +37,8 @@ class Losses:
     """True if Pulumi's state lacks the cluster's keys, as a new, lost or wrong state does."""
     discarded: bool = False
     """True if `ops rebuild` has begun to recreate the cluster, and not all nodes have joined."""
+    others: Sequence[str] = field(default=(), compare=False)
+    """The project's servers without this stack's labels."""
 
     @staticmethod
     def of(stack: Stack) -> Losses:
@@ -49,7 +51,7 @@ class Losses:
         servers = _own_servers(stack, project)
         resources = stack.backend.state()["resources"]
         if not stack.outputs() or outage.is_rebuild_unfinished(resources):
-            return _of_unfinished_cluster(resources, servers)
+            return _of_unfinished_cluster(resources, servers, project)
         cluster = stack.connect()
         managers = cluster.servers.keys()
         nodes = stack.outputs()["nodes"]
@@ -61,7 +63,9 @@ class Losses:
             name for name in servers if name in joined and joined[name] != str(project[name].id)
         ]
         majority_lost = 2 * len(managers - lost) <= len(managers)
-        return Losses(servers, lost, off, replaced, majority_lost)
+        return Losses(
+            servers, lost, off, replaced, majority_lost, others=sorted(project.keys() - servers)
+        )
 
     @property
     def cluster_lost(self) -> bool:
@@ -106,18 +110,23 @@ def findings(stack: Stack, losses: Losses) -> Iterator[Finding]:
         yield Finding("the cluster", "missing", "", cause, "", kind=Kind.SERVER)
 
 
-def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:
+def _of_unfinished_cluster(
+    resources: Sequence[Entry], servers: Sequence[str], project: Mapping[str, Server]
+) -> Losses:
     """Find the lost servers of a cluster whose creation or rebuild is unfinished.
 
     The stack has no kubeconfig output yet, so `ops` cannot connect to the remaining nodes. A single
     lost server therefore counts as the loss of the whole cluster.
     """
     lost = sorted(outage.joined_servers(resources).keys() - {*servers})
+    keys_missing = not any(entry["type"].startswith(KEYS) for entry in resources)
     return Losses(
         servers,
         lost,
+        off=[name for name in servers if keys_missing and project[name].status == "off"],
+        others=sorted(project.keys() - servers),
         majority_lost=bool(lost),
-        keys_missing=not any(entry["type"].startswith(KEYS) for entry in resources),
+        keys_missing=keys_missing,
         discarded=outage.is_rebuild_unfinished(resources),
     )
 

@@ -129,7 +129,10 @@ class Maintenance:
             self._route_traffic(name, serves=True)
 
     def _route_traffic(self, name: str, *, serves: bool) -> None:
-        dns.set_parked(self._stack, [name], parked=not serves)
+        if serves:
+            dns.put_back(self._stack, name)
+        else:
+            dns.take_out(self._stack, [name], set(self._stack.outputs()["nodes"]) - {name})
 
     # Hetzner
 

@@ -44,8 +44,8 @@ class Survey:
     def dead(self) -> dict[str, health.Death]:
         readiness = {name: node.ready for name, node in self.nodes.items()}
         gone = set(self.losses.lost)
-        if self.losses.cluster_lost:  # The state may no longer list the nodes.
-            gone |= set(self.names) - set(self.losses.servers)
+        if self.losses.cluster_lost or self.losses.keys_missing:  # The state lists no nodes.
+            gone |= set(self.names) - {*self.losses.servers, *self.losses.others}
         return health.dead_nodes(
             self.names,
             None if self.cluster_error else readiness,
@@ -85,7 +85,7 @@ def take_survey(stack: Stack) -> Survey:
             survey = replace(survey, maintenance=unfinished(stack.connect()))
     if any(survey.cluster_error or survey.nodes[name].problem for name in survey.alive):
         survey = replace(survey, silent=frozenset(stack.connect().silent_managers(survey.alive)))
-    if not (survey.dead or survey.losses.cluster_lost):
+    if not (survey.dead or survey.losses.cluster_lost or survey.losses.keys_missing):
         return survey
     try:
         records = stack.settings.cloudflare(optional=True).records_of_stack(stack.name)
@@ -98,7 +98,7 @@ def take_survey(stack: Stack) -> Survey:
 def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
     """Report lost servers and unhealthy nodes. Those that still get traffic come first."""
     yield from losses.findings(stack, survey.losses)
-    if survey.losses.cluster_lost:
+    if survey.losses.cluster_lost or survey.losses.keys_missing:
         return
     problems = {name: node.problem for name, node in survey.nodes.items() if node.problem}
     problems |= {name: str(death) for name, death in survey.dead.items()}
@@ -113,8 +113,11 @@ def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
 
     if survey.maintenance:  # It is reported by itself, unless it is running.
         reported |= survey.maintenance.steps.keys()
+    # Without a quorum, a rebuild can only change DNS and power servers on.
+    blocks_a_rebuild = survey.cluster_error and not (survey.to_take_out or survey.losses.off)
+    kind = Kind.ACCESS if blocks_a_rebuild else Kind.NODE
     for name in sorted(problems.keys() - reported - in_dns):
-        yield Finding(name, "unhealthy", problems[name], *_remedy(survey, name), kind=Kind.NODE)
+        yield Finding(name, "unhealthy", problems[name], *_remedy(survey, name), kind=kind)
 
 
 def _remedy(survey: Survey, name: str) -> tuple[str, str]:

@@ -64,7 +64,7 @@ def _protect_users(survey: Survey) -> list[Step]:
     if not survey.to_take_out:
         return []
     dead = {name: survey.dead[name] for name in survey.to_take_out}
-    return [steps.TakeOutOfDns(dead, survey.alive)]
+    return [steps.TakeOutOfDns(dead)]
 
 
 def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
@@ -102,7 +102,7 @@ def _keep_the_cluster_usable(facts: Facts, options: Options, scope: Scope) -> It
     if scope.recreates_cluster:
         return
     members = [name for name in losses.lost if name in survey.nodes]
-    if not (survey.to_take_out or losses.off):
+    if not (survey.to_take_out or losses.off or members):
         return
     yield steps.Lock(None if survey.hetzner_error else losses, options.break_lock)
     if survey.to_take_out:

@@ -33,6 +33,7 @@ from honeydue.release.planning.summary import Line
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
+from ops.cluster.survey import take_survey
 from ops.pulumi.backend import Exported
 from ops.pulumi.failures import StalePlanError, UpdateError
 from ops.pulumi.stack import Stack
@@ -87,14 +88,17 @@ class Step(ABC):
 @dataclass(frozen=True)
 class TakeOutOfDns(Step):
     dead: Mapping[str, Death]
-    alive: Sequence[str]
 
     def describe(self) -> Iterator[Line]:
         for name, death in self.dead.items():
             yield "DNS", f"{name} will be removed from DNS first: {death}"
 
     def run(self, context: Context) -> None:
-        dns.take_out(context.stack, self.dead, self.alive)
+        now = take_survey(context.stack)  # The prompt may have waited for a long time.
+        if not self.dead.keys() <= set(now.to_take_out):
+            what = "the nodes have changed since the plan was shown"
+            raise now.cloudflare_error or OpsError(what, "rerun the command")
+        dns.take_out(context.stack, self.dead, now.alive)
         context.stack.changes.append("DNS")
         say(f"Cloudflare no longer sends users to {', '.join(self.dead)}.")
 

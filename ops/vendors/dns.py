@@ -20,16 +20,13 @@ from ops.pulumi.stack import Stack
 from ops.vendors.state import pending_types
 
 
-def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
-    """Stop or resume traffic to these nodes by renaming their Cloudflare DNS records.
-
-    With `parked`, a record such as `api.example.com` becomes `<node>.api.example.com`. Otherwise it
-    gets its public name back. All records change in one transaction. Raises OpsError.
-    """
+def put_back(stack: Stack, node: str) -> None:
+    """Give a node's records their public names again, in one transaction. Raises OpsError."""
     cloudflare = stack.settings.cloudflare()
-    name_of = parked_name if parked else public_name
-    records = _records_of(stack, nodes)
-    cloudflare.rename((one, name_of(one)) for one in records if one.name != name_of(one))
+    parked = filter(is_parked, cloudflare.records_of_stack(stack.name))
+    cloudflare.rename(
+        (record, public_name(record)) for record in parked if node_of_record(record) == node
+    )
 
 
 def renames_to_take_out(
@@ -58,11 +55,6 @@ def take_out(stack: Stack, dead: Collection[str], alive: Collection[str]) -> Non
     """Stop traffic to the `dead` nodes, in one transaction. Raises OpsError."""
     cloudflare = stack.settings.cloudflare()
     cloudflare.rename(renames_to_take_out(cloudflare.records_of_stack(stack.name), dead, alive))
-
-
-def _records_of(stack: Stack, nodes: Collection[str]) -> list[Record]:
-    records = stack.settings.cloudflare().records_of_stack(stack.name)
-    return [record for record in records if node_of_record(record) in nodes]
 
 
 def note_parked(stack: Stack, nodes: Collection[str]) -> None:

@@ -566,6 +566,7 @@ def test_the_invariants_hold_after_each_event(event: str) -> None:
     [
         ("a release that fails later", "a dead node", "an outage of Hetzner's API"),
         ("a release that fails later", "lost images", "a rollback"),
+        ("a restore and a rotation", "lost images", "a release that fails later"),
         ("a dead node", "a rebuild that is killed", "a release that fails later"),
     ],
 )

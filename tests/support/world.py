@@ -461,6 +461,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "ops.rebuild.steps.acquire_lock_if_possible": _lock,
         "ops.rebuild.facts.query_vendors": _vendors,
         "ops.rebuild.run.take_survey": lambda _: _current[0].survey,
+        "ops.rebuild.steps.take_survey": lambda _: _current[0].survey,
         "ops.cluster.survey.take_survey": lambda _: _current[0].survey,
         "ops.vendors.dns.take_out": _take_out,
         "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),

@@ -72,8 +72,7 @@ class Track(NamedTuple):
 def next_steps(situation: Situation) -> list[Track]:
     """Return the next step for the nodes and the one for the release, where each is needed.
 
-    The two can be taken in any order. Findings of `Kind.OTHER` are ignored, because their own fixes
-    depend on nothing else.
+    Findings of `Kind.OTHER` are ignored, because their own fixes depend on nothing else.
     """
     findings = [*unfinished_revisions(situation), *situation.findings]
     of_nodes = [finding for finding in findings if finding.kind <= Kind.NODE]
@@ -374,8 +373,10 @@ def safer_steps(
     if plan.target:
         steps += _keeping_manual_changes(situation, plan)
     if plan.target and plan.deploys:
-        is_rebuild = plan.operation.action == "rebuild"
-        others = _from_file(situation, plan, command) if is_rebuild else code_only_steps(plan)
+        if plan.operation.action == "rebuild":
+            others = _from_file(situation, plan, command)
+        else:
+            others = code_only_steps(plan, situation.lost_images)
         steps += (one for one in others if {danger.text for danger in found} - {*one.dangers})
     return [*dict.fromkeys(steps)]
 
@@ -388,7 +389,7 @@ def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
         yield from _deploying(situation, step, {**drift.setting}).steps
 
 
-def code_only_steps(plan: Plan) -> Iterator[Step]:
+def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[Step]:
     """Offer to keep the live settings, instead of restoring those of the plan's target."""
     history, live = plan.history, plan.history.live[-1]
     assert plan.target
@@ -403,6 +404,8 @@ def code_only_steps(plan: Plan) -> Iterator[Step]:
     operation = Restore(action="rollback", revision=target.number, settings_from=live.number)
     with suppress(OpsError):  # Those images and settings are incompatible.
         other = restore.plan(plan.settings.stack, history, operation, {})
+        if other.needs_any_of(lost_images):
+            return
         purpose = f"to restore only the images of {target}"
         command = suggest.ops(f"rollback {target.number} --code-only")
         yield _with_consent(replace(other, drifts=plan.drifts), purpose, command)

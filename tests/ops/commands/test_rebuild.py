@@ -302,7 +302,11 @@ def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_
     assert prod.ops(f"{UNATTENDED} --dry-run") == 0
 
 
-def test_a_lost_state_leaves_no_aaaa_record_of_this_stack_behind(prod: FakeProduction) -> None:
+@pytest.mark.parametrize("lost", [[], NODES])
+def test_a_lost_state_leaves_no_aaaa_record_of_this_stack_behind(
+    prod: FakeProduction, lost: list[str]
+) -> None:
+    prod.lose(*lost)
     before = prod.snapshot()["records"]
     prod.clouds.add_record(HOST, "2001:db8::1", "honeydue-1, made by Pulumi stack prod")
     prod.clouds.add_record("other", "2001:db8::2", "honeydue-1, made by Pulumi stack other")
@@ -386,6 +390,36 @@ def test_a_ready_node_with_a_silent_address_leaves_dns(prod: FakeProduction) -> 
     assert prod.ops("rebuild --yes") == 4
     assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
     assert "fix: ops nodes replace honeydue-2" in prod.output
+
+
+def test_a_node_that_recovers_during_the_prompt_stays_in_dns(prod: FakeProduction) -> None:
+    prod.cluster.health["honeydue-2"] = NO_RESPONSE
+    assert prod.ops("rebuild", typed=["y"], meanwhile=prod.cluster.health.clear) == 1
+    assert prod.in_dns() == NODES
+
+
+def test_without_a_state_an_unlabelled_server_is_neither_dead_nor_erased(
+    prod: FakeProduction,
+) -> None:
+    prod.pulumi.resources = []
+    prod.power_off("honeydue-1")
+    prod.clouds.request("PUT", f"/v1/servers/{prod.server('honeydue-2')['id']}", labels={})
+    assert prod.ops(UNATTENDED) == 4
+    assert (prod.in_dns(), prod.events, prod.pulumi.updates) == (NODES[1:], [], [])
+
+
+def test_a_silent_node_that_the_quorum_needs_precedes_a_lost_server(prod: FakeProduction) -> None:
+    prod.lose("honeydue-1")
+    prod.crash("honeydue-2")
+    prod.cluster.health["honeydue-3"] = Response(500, "[-]etcd failed")
+    assert prod.ops("rebuild --yes") == 4
+    assert fixes(prod)[0].startswith("restart its server")
+
+
+def test_maintenance_of_the_last_node_in_dns_puts_the_others_back(prod: FakeProduction) -> None:
+    prod.park("honeydue-1", "honeydue-2")
+    assert prod.ops("nodes restart honeydue-3 --yes") == 0
+    assert prod.in_dns() == NODES
 
 
 TIMEOUT, REFUSED = httpx2.ConnectTimeout("timed out"), httpx2.ConnectError("Connection refused")

@@ -71,6 +71,7 @@ def any_facts(draw: strategies.DrawFn) -> Facts:
         having("off"),
         majority_lost=len(set(having("gone")) & set(NODES)) > 1,
         keys_missing=draw(rarely),
+        others=having("a stranger's"),
     )
     survey = Survey(
         names=NAMES,
@@ -151,7 +152,7 @@ def test_dead_nodes_leave_dns_first_in_any_plan_but_dns_is_never_emptied(
     before = {host: serving(host) for host in HOSTS}
     first = next(iter(plan_rebuild(facts, options).steps), None)
     if isinstance(first, steps.TakeOutOfDns):
-        for renamed, name in renames_to_take_out(records, first.dead, first.alive):
+        for renamed, name in renames_to_take_out(records, first.dead, facts.survey.alive):
             renamed.name = name
     for host in HOSTS:
         assert serving(host) or not before[host]

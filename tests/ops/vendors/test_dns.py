@@ -20,7 +20,7 @@ def test_other_nodes_return_to_dns_only_if_it_would_be_empty(before: str, after:
 def test_only_this_stacks_records_of_that_node_are_renamed(prod: FakeProduction) -> None:
     before = prod.snapshot()
 
-    dns.set_parked(prod.stack, ["honeydue-2"], parked=True)
+    dns.take_out(prod.stack, ["honeydue-2"], ["honeydue-1"])
 
     assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
     assert sum(record not in before["records"] for record in prod.snapshot()["records"]) == 1

@@ -1,0 +1,39 @@
+"""Which nodes `pulumi up` keeps out of DNS."""
+
+from __future__ import annotations
+
+from honeydue.hetzner import outage
+from ops.vendors import dns
+from tests.support.fake_cluster import NO_RESPONSE
+from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
+from tests.support.state import record_from
+
+
+def out_of_dns(prod: FakeProduction, not_ready: str = "") -> set[str]:
+    stack, found = prod.stack, set[str]()
+    settings, readiness = stack.settings.checked(), {name: name != not_ready for name in NODES}
+    record_from(
+        stack.backend.state()["resources"],
+        lambda: found.update(outage.nodes_out_of_dns(settings, readiness)),
+    )
+    return found
+
+
+def test_an_unready_node_leaves_dns_unless_cloudflare_is_down(prod: FakeProduction) -> None:
+    assert out_of_dns(prod, "honeydue-2") == {"honeydue-2"}
+    del prod.network.apps[CLOUDFLARE]
+    assert out_of_dns(prod, "honeydue-2") == set()
+
+
+def test_dns_is_not_emptied_after_renames_in_the_dashboard(prod: FakeProduction) -> None:
+    prod.park("honeydue-1", "honeydue-3")
+    assert out_of_dns(prod, "honeydue-2") == set()
+
+
+def test_silence_takes_no_node_out_but_keeps_one_out_until_it_ends(prod: FakeProduction) -> None:
+    prod.cluster.health["honeydue-2"] = NO_RESPONSE
+    assert out_of_dns(prod) == set()
+    dns.note_parked(prod.stack, ["honeydue-2"])
+    assert out_of_dns(prod) == {"honeydue-2"}
+    prod.cluster.health.clear()
+    assert out_of_dns(prod) == set()
