@@ -11,9 +11,8 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.cluster import API_PORT, Operator
-
-ANYWHERE = ("0.0.0.0/0", "::/0")
+from honeydue.config.cluster import Operator
+from honeydue.hetzner.firewall_rules import inbound
 
 
 def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
@@ -21,13 +20,6 @@ def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.Firewall
 
     Hetzner allows 500 rules, and counts each source CIDR range as one. These add up to about 50.
     """
-    inbound = (
-        ("ping", "icmp", None, ANYWHERE),
-        ("http from Cloudflare", "tcp", "80", cloudflare),
-        ("https from Cloudflare", "tcp", "443", cloudflare),
-        ("Kubernetes API from the operator", "tcp", str(API_PORT), operator.api_cidrs),
-        ("ssh from the operator", "tcp", "22", operator.ssh_cidrs),
-    )
     return [
         hcloud.FirewallRuleArgs(
             direction="in",
@@ -36,7 +28,7 @@ def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.Firewall
             port=port,
             source_ips=[str(source) for source in sources],
         )
-        for description, protocol, port, sources in inbound
+        for description, protocol, port, sources in inbound(operator, cloudflare)
         if sources
     ]
 

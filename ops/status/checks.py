@@ -97,6 +97,19 @@ def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
     )
 
 
+def _firewall(snapshot: Snapshot) -> Iterator[Line]:
+    if not snapshot.state or snapshot.survey.hetzner_error:
+        return
+    try:
+        rules = firewall.undeclared_rules(snapshot.stack)
+    except OpsError as error:
+        yield unreachable("the firewall", error, critical=False)
+        return
+    if rules:
+        cause = "; ".join(rules)
+        yield Finding("the firewall", "undeclared rule", "", cause, "", False, kind=Kind.DRIFT)
+
+
 def _release(snapshot: Snapshot) -> Iterator[Line]:
     history = snapshot.history
     if deployed := history.deployed:
@@ -414,6 +427,7 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
     "the servers": _servers,
+    "the firewall": _firewall,
     "the release": _release,
     "the move": _move,
     "the settings": _secrets,

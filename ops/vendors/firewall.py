@@ -1,4 +1,4 @@
-"""Detects that Hetzner's firewall blocks this machine, and adds its address."""
+"""Detects that the firewall blocks this machine, adds its address, and finds open ports."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.changes import value
 from honeydue.config.cluster import API_PORT
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.hetzner.firewall_rules import inbound
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -78,6 +79,39 @@ def allow(stack: Stack, address: str) -> None:
             say(f"{cidr} was added to {API_CIDRS} in {stack.settings.file.name}. Commit it.")
     except (OpsError, ValueError):  # A rollback must work with a broken config file.
         say(f"The config file is invalid. Correct it, and add {cidr} to {API_CIDRS}.", "yellow")
+
+
+def undeclared_rules(stack: Stack) -> list[str]:
+    """Describe what the live firewall admits beyond the stack file. Raises OpsError."""
+    resources = stack.backend.state()["resources"]
+    applied = [
+        entry["inputs"] for entry in resources if entry["type"].endswith("firewall:Firewall")
+    ]
+    if not applied:
+        return []
+    cloudflare = [
+        source
+        for rule in applied[0].get("rules", ())
+        if rule.get("port") == "443"
+        for source in rule["sourceIps"]
+    ]
+    declared = {
+        (protocol, port, ip_network(str(source)))
+        for _, protocol, port, sources in inbound(stack.settings.checked().operator, cloudflare)
+        for source in sources
+    }
+    _, firewall = _find(stack)
+    if not firewall:
+        return []
+    found = []
+    for rule in filled(firewall.rules):
+        what = f"{rule.protocol} port {rule.port}" if rule.port else rule.protocol
+        if rule.direction == "out":
+            found.append(f"an outbound rule for {what} blocks all other outbound traffic")
+        for source in rule.source_ips:
+            if (rule.protocol, rule.port or None, ip_network(source)) not in declared:
+                found.append(f"{what} is open to {source}")
+    return found
 
 
 def _find(stack: Stack) -> tuple[Hetzner, Firewall | None]:

@@ -153,6 +153,9 @@ class FakeClouds:
             for port, cidr in (("6443", f"{OWN_ADDRESS}/32"), ("443", "198.51.100.0/24"))
         ]
         self._add("hcloud:index/firewall:Firewall", "firewall", "honeydue", rules=rules)
+        self.resources[-1]["inputs"]["rules"] = [
+            {"port": rule["port"], "sourceIps": rule["source_ips"]} for rule in rules
+        ]
         self._add("hcloud:index/network:Network", "network", "honeydue", ip_range="10.10.0.0/16")
         joined = {}
         for name in NODES:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ops.vendors.firewall import undeclared_rules
 from tests.support.fake_production import LABELS, OWN_ADDRESS, FakeProduction
 
 
@@ -35,3 +36,12 @@ def test_yes_does_not_admit_the_address_of_a_ci_runner(prod: FakeProduction) -> 
 
     assert prod.refuses("rollback --yes")
     assert prod.refuses("rollback --yes", ["n"])
+
+
+def test_status_reports_an_address_that_has_left_only_the_stack_file(prod: FakeProduction) -> None:
+    original = prod.file.read_text()
+    prod.ops("allow-ip 192.0.2.9 --yes")
+    assert undeclared_rules(prod.stack) == []
+    prod.file.write_text(original)
+    prod.ops("status")
+    assert "tcp port 6443 is open to 192.0.2.9/32\n    fix    ops repair" in prod.output
