@@ -108,6 +108,7 @@ class Monitor:
             ("Redis", self._redis, True),
             ("public URLs", self._urls, True),
             ("requests", self._requests, False),
+            ("killed pods", self._killed_pods, False),
             ("scheduled jobs", self._jobs, False),
             ("disks and certificates", self._disks_and_expiries, False),
         )
@@ -204,6 +205,9 @@ class Monitor:
                 yield _service_problem(name, "users get errors", cause)
             elif requests.has_errors(own):
                 yield Problem(name, requests.symptom(own), cause, suggest.ops("logs traefik"))
+
+    def _killed_pods(self, now: datetime) -> Iterable[Problem]:
+        return health.resource_warnings(self._list(f"/api/v1/{_APPLICATION}/pods").values(), now)
 
     def _jobs(self, now: datetime) -> Iterable[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()

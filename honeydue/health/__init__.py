@@ -16,6 +16,7 @@ from honeydue.health.pods import (
     is_unavailable,
     keeps_restarting,
     pod_failure,
+    resource_warnings,
     without_ended,
 )
 from honeydue.health.problems import ANYTHING, KUBECTL, Problem
@@ -49,6 +50,7 @@ __all__ = [
     "pod_failure",
     "read_redis_info",
     "redis_problems",
+    "resource_warnings",
     "runs_of",
     "service_of",
     "standby_problem",

@@ -1,4 +1,4 @@
-"""Which nodes are dead, and warnings about a node's disk and certificates."""
+"""Which nodes are dead, and warnings about a node's disk, certificates and patches."""
 
 from __future__ import annotations
 
@@ -10,6 +10,10 @@ from typing import Final
 from honeydue import suggest
 from honeydue.health.objects import Json, has_condition
 from honeydue.health.problems import Problem
+
+UPGRADED_AT: Final = "honeydue.com/upgraded-at"
+"""The Node annotation with the time at which `ops nodes upgrade` last left it up to date."""
+UPGRADE_INTERVAL: Final = timedelta(days=60)
 
 
 class Death(StrEnum):
@@ -70,14 +74,22 @@ and a function that builds the Problem for a node name.
 
 
 def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
-    """Return the node warnings that K3s and the kubelets have reported since they last started."""
-    problems = []
+    """Return what K3s and the kubelets have reported since they started, and overdue upgrades."""
+    problems, unpatched = [], []
     for node in nodes:
         name = node["metadata"]["name"]
         found = {*_recent_warnings(name, events, now)}
         if has_condition(node, "DiskPressure"):
             found.add(_full_disk(name))
         problems += sorted(found)
+        about = node["metadata"]
+        since = about.get("annotations", {}).get(UPGRADED_AT, about.get("creationTimestamp"))
+        if since and since < (now - UPGRADE_INTERVAL).isoformat():
+            unpatched.append(name)
+    if unpatched:
+        symptom = f"not upgraded for over {UPGRADE_INTERVAL.days} days"
+        cause = "security fixes for K3s and the kernel take effect only with an upgrade"
+        problems.append(Problem(", ".join(unpatched), symptom, cause, suggest.ops("nodes upgrade")))
     return problems
 
 

@@ -6,7 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
+from honeydue import suggest
 from honeydue.health.objects import Json, service_of
+from honeydue.health.problems import Problem
 
 ENDED: Final = ("Succeeded", "Failed")
 """The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
@@ -61,6 +63,30 @@ def keeps_restarting(pod: Json, now: datetime) -> bool:
 
 def describe_restarts(pod: Json) -> str:
     return f"it has restarted {exit_count(pod)} times, and last {pod_failure(pod)}"
+
+
+def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
+    """Warn once of each workload with a pod that was OOM-killed or evicted in the last day."""
+    problems = {}
+    for pod in pods:
+        status, name = pod["status"], service_of(pod)
+        exits = [_last_exit(container) for container in _containers(pod)]
+        if status.get("reason") == "Evicted":
+            symptom, limits = "was evicted", "`disk` or `memory`"
+            cause = status.get("message") or "the kubelet reported no reason"
+            times = [
+                condition.get("lastTransitionTime") for condition in status.get("conditions", ())
+            ]
+            times.append(pod["metadata"].get("creationTimestamp"))
+        else:
+            symptom, limits = "was OOM-killed", "`memory`"
+            cause = f"it exceeded its memory limit. Exits of this pod: {exit_count(pod)}"
+            times = [last.get("finishedAt") for last in exits if last.get("reason") == "OOMKilled"]
+        if any(time and now - datetime.fromisoformat(time) < timedelta(days=1) for time in times):
+            deploy = suggest.ops("deploy --settings-only")
+            fix = f"fix its leak, or raise its {limits} in the stack file, then: {deploy}"
+            problems[name] = Problem(name, f"a pod {symptom} in the last day", cause, fix)
+    return list(problems.values())
 
 
 def _containers(pod: Json) -> list[Json]:

@@ -15,9 +15,10 @@ from lightkube.resources.apps_v1 import DaemonSet
 from honeydue import suggest
 from honeydue.clients.kubernetes.client import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Node
-from honeydue.clients.kubernetes.objects import annotation, filled, label, node_of
+from honeydue.clients.kubernetes.objects import annotation, filled, label, name_of, node_of
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.health.nodes import UPGRADED_AT
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import numbers
 from honeydue.local.waiting import wait_until, waiting_for
@@ -183,6 +184,12 @@ class Maintenance:
             elif name in old_traefik:
                 work[name] = "traefik", "Traefik"
         return work
+
+    def note_upgraded(self) -> None:
+        """Record that every node is up to date, which clears the warning about missing patches."""
+        annotations = {UPGRADED_AT: datetime.now(UTC).isoformat(timespec="seconds")}
+        for node in self.cluster.all(core_v1.Node):
+            self.cluster.patch(core_v1.Node, name_of(node), metadata={"annotations": annotations})
 
     def _log(self, name: str) -> str:
         """Return the node's current and previous monthly dpkg.log, which list installed kernels."""

@@ -191,6 +191,7 @@ def run(
         )
         if command == "upgrade":
             note_applied(stack, {K3S: version})
+            maintenance.note_upgraded()
     return True
 
 

@@ -260,6 +260,11 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
         )
 
 
+def _killed_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    pods = [pod.to_dict() for pod in snapshot.objects.pods if in_app_namespace(pod)]
+    return map(Finding.of, health.resource_warnings(pods, datetime.now(UTC)))
+
+
 def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
     """Report the Deployments that have no ready pod.
 
@@ -446,7 +451,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "requests": _requests,
     "disks and memory": lambda snapshot, cluster: usage.check(cluster, snapshot.nodes),
     "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects),
-    "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects.pods),
+    "killed pods": _killed_pods,
     "Redis data": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
     "images": _missing_images,
     "expiry dates": _warnings_and_expiries,

@@ -19,7 +19,6 @@ from honeydue import health, suggest
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster, Node
-from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import (
     created,
     in_app_namespace,
@@ -28,7 +27,6 @@ from honeydue.clients.kubernetes.objects import (
     label,
     main_state,
     name_of,
-    status_of,
 )
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects
 from honeydue.local.durations import ago
@@ -134,15 +132,3 @@ def _warning(
     """Yield a warning if at least the fraction `threshold` of the limit is used."""
     if used >= threshold * limit > 0:
         yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, critical=False)
-
-
-def evictions(pods: Iterable[Pod]) -> Iterator[Finding]:
-    """Report evicted pods. Other checks miss an eviction once the pod has been replaced."""
-    for pod in filter(in_app_namespace, pods):
-        if status_of(pod).reason == "Evicted":
-            cause = sanitize(status_of(pod).message or "the kubelet reported no reason")
-            fix = (
-                "raise the service's `disk` or `memory` setting, then clear this warning: "
-                f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
-            )
-            yield Finding(label(pod), "a pod was evicted", "", cause, fix, critical=False)

@@ -206,7 +206,8 @@ class FakeCluster(Cluster):
             self.listed.pop(name, None)
             self.members.pop(name, None)
         if method == "PATCH":
-            self.listed[name] |= body
+            for section, fields in body.items():
+                self.listed[name][section] = self.listed[name].get(section, {}) | fields
         if name == "nodes":
             return _ok(items=[*self.listed.values()])
         return _ok() if name in self.listed else Response(404, "{}")

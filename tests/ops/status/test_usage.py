@@ -6,12 +6,8 @@ import json
 from types import SimpleNamespace
 from typing import Any
 
-from lightkube.resources.core_v1 import Pod
-
-from honeydue.kubernetes.manifests import labels
 from ops.status import usage
 from tests.support.boots import boot, k3s
-from tests.support.fake_cluster import typed
 
 GB, MIB = 10**9, 2**20
 
@@ -54,11 +50,3 @@ def test_usage_warning_matches_the_kubelets_eviction_thresholds() -> None:
     ]
     assert f"imagefs.available<{1 - usage.DISK:.0%}" in evictions
     assert f"memory.available<{usage.FREE_MEMORY // MIB}Mi" in evictions
-
-
-def test_an_evicted_pod_is_reported_with_the_kubelets_message() -> None:
-    status = {"reason": "Evicted", "message": 'Usage of EmptyDir volume "tmp" exceeds the limit'}
-    about = {"name": "api-1", "namespace": "honeydue", "labels": labels("api")}
-    pods = [typed(Pod, {"metadata": about, "status": one}) for one in (status, {})]
-    (finding,) = usage.evictions(pods)
-    assert (finding.about, finding.cause) == ("api", status["message"])

@@ -1,0 +1,69 @@
+"""Problems that grow over weeks are warnings, in status and in the heartbeat alike."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from honeydue.alerts.monitor import Config, Monitor
+from honeydue.clients.kubernetes.client import NAME
+from honeydue.config.versions import SUPPORTED_UNTIL
+from ops.status import health
+from tests.support.fake_cluster import pod
+from tests.support.fake_production import FakeProduction
+
+
+def ago(hours: int) -> str:
+    return f"{datetime.now(UTC) - timedelta(hours=hours):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def warnings(prod: FakeProduction, about: str) -> list[str]:
+    """Return the fixes that status and the heartbeat agree on."""
+    config = Config(
+        cluster="",
+        stack="",
+        nodes=[],
+        deployments=[],
+        urls=[],
+        redis=None,
+        expiries=[],
+        k3s_support=SUPPORTED_UNTIL,
+    )
+    problems = Monitor(config, prod.cluster.text).problems(datetime.now(UTC))
+    fixes = [problem.fix for problem in problems if problem.about == about and not problem.urgent]
+    findings = [found for found in health.read(prod.stack).findings if found.about == about]
+    assert [(found.fix, found.critical) for found in findings] == [(fix, False) for fix in fixes]
+    return fixes
+
+
+@pytest.mark.parametrize("reason", ["OOMKilled", "Evicted"])
+@pytest.mark.parametrize(("hours", "count"), [(1, 1), (25, 0)])
+def test_killed_pods_are_one_warning_for_a_day(
+    prod: FakeProduction, reason: str, hours: int, count: int
+) -> None:
+    for name in ("worker-1", "worker-2"):
+        worker = pod(name, "honeydue-1", **{NAME: "worker"})
+        worker["metadata"]["creationTimestamp"] = ago(300)
+        if reason == "Evicted":
+            condition = {"type": "Ready", "status": "False", "lastTransitionTime": ago(hours)}
+            worker["status"] = {"phase": "Failed", "reason": reason, "conditions": [condition]}
+        else:
+            last = {"reason": reason, "startedAt": ago(hours + 2), "finishedAt": ago(hours)}
+            container = {"ready": True, "restartCount": 200, "lastState": {"terminated": last}}
+            container["state"] = {"running": {"startedAt": ago(hours)}}
+            worker["status"]["containerStatuses"] = [container]
+        prod.cluster.pods.append(worker)
+    assert len(warnings(prod, "worker")) == count
+
+
+def test_the_suggested_upgrade_clears_the_warning_about_missing_patches(
+    prod: FakeProduction,
+) -> None:
+    for name, days in (("honeydue-1", 59), ("honeydue-2", 61)):
+        prod.cluster.listed[name]["metadata"]["creationTimestamp"] = ago(24 * days)
+    for node in prod.cluster.listed.values():
+        node["status"]["nodeInfo"]["kubeletVersion"] = "v1.36.6+k3s1"  # the newest patch
+    assert warnings(prod, "honeydue-2") == ["ops nodes upgrade"]
+    assert prod.ops("nodes upgrade --yes") == 0
+    assert warnings(prod, "honeydue-2") == []
