@@ -187,6 +187,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
             # If image garbage collection fails, its event triggers an alert before any eviction.
             "image-gc-high-threshold=75",
             "image-gc-low-threshold=70",
+            "pod-max-pids=4096",  # A pod that leaks processes must leave some for etcd.
             # A manager reserves 2560 MiB for K3s, etcd, Ubuntu and the eviction threshold, so that
             # pods cannot starve the control plane. A test assumes these numbers.
             f"kube-reserved={k3s}",
@@ -342,15 +343,12 @@ AllowUsers root
 X11Forwarding no
 """
 
-# Security updates only, and no reboot: three managers that reboot in the same night lose quorum.
+# Ubuntu's default origins give security updates, with any new dependencies that they need.
+# There is no reboot: three managers that reboot in the same night lose quorum.
 # `ops nodes` shows pending reboots, and `ops nodes restart` reboots one node at a time.
 UPGRADES: Final = """\
 APT::Periodic::Update-Package-Lists "1";
 APT::Periodic::Unattended-Upgrade "1";
-#clear Unattended-Upgrade::Allowed-Origins;
-Unattended-Upgrade::Allowed-Origins {
-  "${distro_id}:${distro_codename}-security";
-};
 Unattended-Upgrade::Automatic-Reboot "false";
 """
 

@@ -139,6 +139,7 @@ write_files:
     kubelet-arg:
     - image-gc-high-threshold=75
     - image-gc-low-threshold=70
+    - pod-max-pids=4096
     - kube-reserved=cpu=750m,memory=2048Mi
     - system-reserved=cpu=250m,memory=256Mi
     - eviction-hard=memory.available<256Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%
@@ -257,10 +258,6 @@ write_files:
   content: |
     APT::Periodic::Update-Package-Lists "1";
     APT::Periodic::Unattended-Upgrade "1";
-    #clear Unattended-Upgrade::Allowed-Origins;
-    Unattended-Upgrade::Allowed-Origins {
-      "${distro_id}:${distro_codename}-security";
-    };
     Unattended-Upgrade::Automatic-Reboot "false";
 - path: /etc/systemd/system/k3s.service
   permissions: '0644'
