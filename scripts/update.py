@@ -25,7 +25,7 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 REQUIREMENTS: Final = [ROOT / part / "requirements.txt" for part in (".", "ops", "rehearsal")]
 LOCKS: Final = [file.with_suffix(".lock") for file in REQUIREMENTS[1:]]
 VERSIONS: Final = ROOT / "honeydue/config/versions.py"
-PULUMI: Final = ROOT / ".gitea/actions/setup/pulumi.sha256"
+PULUMI: Final = ROOT / "scripts/pulumi.sha256"
 PINNED: Final = re.compile(r"^([\w.-]+)==([\w.]+)", re.MULTILINE)
 IMAGE: Final = re.compile(r'"([\w./-]+):([\d.]+)([\w.-]*)"\s+"@(sha256:\w{64})"')
 INDEX: Final = (  # media types of multi-platform images

@@ -8,7 +8,7 @@ runs:
     - name: install
       shell: bash
       run: |
-        checksums=.gitea/actions/setup/pulumi.sha256
+        checksums=scripts/pulumi.sha256
         all="${RUNNER_TOOL_CACHE:-$HOME/.cache}/honeydue"
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
