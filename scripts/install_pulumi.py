@@ -1,39 +1,90 @@
-"""The last step of `make setup`: installs the tested Pulumi CLI into the virtualenv."""
+"""Installs the tested Pulumi CLI into the virtualenv, for `make setup` and the deploy workflow."""
 
 from __future__ import annotations
 
+import hashlib
+import io
+import platform
+import re
 import shutil
-import socket
 import sys
+import tarfile
+import tempfile
 from pathlib import Path
 from typing import Final
 
-from pulumi.automation import PulumiCommand
+import httpx
 
 from honeydue.clients.pulumi import cli
 from honeydue.local import tools
 
-TIMEOUT_SECONDS: Final = 5
+PINS: Final = Path(__file__).with_name("pulumi.sha256")
+"""The checksums that `make update` has pinned, in the format of `sha256sum`."""
+TIMEOUT_SECONDS: Final = 10
 
 
 def install(virtualenv: Path) -> None:
-    """Install the CLI if it is missing. A failed download is only a warning."""
-    version = cli.supported_version()
-    # Pulumi's installer may clear the `bin` directory of its root, so it gets its own.
-    root = virtualenv / "pulumi" / str(version)
-    if not root.exists():
+    """Install the CLI if it is missing. A failed download is only a warning; a wrong one exits."""
+    version = str(cli.supported_version())
+    root = virtualenv / "pulumi" / version
+    if not (root / "bin").exists():
         print(f"downloading Pulumi {version}", flush=True)
-    try:
-        PulumiCommand.install(root=str(root), version=version)
-    except Exception as error:  # The SDK passes on the errors of urllib and of the installer.
-        print(f"warning: Pulumi {version} could not be downloaded: {error}", file=sys.stderr)
-        print(_fallback(virtualenv), file=sys.stderr)
-        return
+        try:
+            archive = _verified_archive(version)
+        except httpx.HTTPError as error:
+            print(f"warning: Pulumi {version} could not be downloaded: {error}", file=sys.stderr)
+            print(_fallback(virtualenv), file=sys.stderr)
+            return
+        _extract(archive, root)
     # Link the language host too, because Pulumi prefers one on the PATH, such as Homebrew's.
     for binary in (root / "bin").iterdir():
         link = virtualenv / "bin" / binary.name
         link.unlink(missing_ok=True)
         link.symlink_to(binary)
+
+
+def checksums_in(text: str) -> dict[str, str]:
+    """Return the SHA-256 of each archive for Linux and macOS in a checksum file, by file name."""
+    found = re.findall(r"(?m)^(\w{64}) .*?(pulumi-v[\d.]+-(?:linux|darwin)-\w+\.tar\.gz)$", text)
+    return {name: checksum for checksum, name in found}
+
+
+def published_checksums(version: str) -> dict[str, str]:
+    """Return `checksums_in` the release's own file. Raises httpx.HTTPError."""
+    return checksums_in(_download(version, f"pulumi-{version}-checksums.txt").text)
+
+
+def _download(version: str, name: str) -> httpx.Response:
+    url = f"https://github.com/pulumi/pulumi/releases/download/v{version}/{name}"
+    return httpx.get(url, follow_redirects=True, timeout=TIMEOUT_SECONDS).raise_for_status()
+
+
+def _verified_archive(version: str) -> bytes:
+    machine = "arm64" if platform.machine() in ("arm64", "aarch64") else "x64"
+    name = f"pulumi-v{version}-{platform.system().lower()}-{machine}.tar.gz"
+    expected = checksums_in(PINS.read_text()).get(name)
+    if not expected:
+        expected = published_checksums(version).get(name)
+        print(f"{name} is verified with its release's checksum. `make update` will pin it.")
+    archive = _download(version, name).content
+    if hashlib.sha256(archive).hexdigest() != expected:
+        sys.exit(
+            f"error: {name} does not have the expected checksum, so it was not installed\n"
+            "  fix: rerun `make setup` on another network"
+        )
+    return archive
+
+
+def _extract(archive: bytes, root: Path) -> None:
+    """Create `root/bin` in one step, so that an interruption leaves no partial installation."""
+    root.mkdir(parents=True, exist_ok=True)
+    with (
+        tempfile.TemporaryDirectory(dir=root) as folder,
+        tarfile.open(fileobj=io.BytesIO(archive)) as opened,
+    ):
+        opened.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        opened.extractall(folder)
+        Path(folder, "pulumi").rename(root / "bin")
 
 
 def _fallback(virtualenv: Path) -> str:
@@ -46,5 +97,4 @@ def _fallback(virtualenv: Path) -> str:
 
 
 if __name__ == "__main__":
-    socket.setdefaulttimeout(TIMEOUT_SECONDS)  # The SDK requests the installer without a timeout.
     install(Path(sys.prefix))

@@ -17,9 +17,12 @@ from pathlib import Path
 from typing import Final
 
 import httpx
+from semver import VersionInfo
 
+from honeydue.config.versions import PULUMI_CLI
 from rehearsal.home import RehearsalError
 from rehearsal.tools import binaries, conda, download
+from scripts import install_pulumi
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 REQUIREMENTS: Final = [ROOT / part / "requirements.txt" for part in (".", "ops", "rehearsal")]
@@ -114,18 +117,17 @@ def newest_tag(tags: Iterable[str], old: str, kind: str) -> str:
 
 
 def update_pulumi() -> None:
+    """Pin the CLI that `make setup` will install with the updated SDK. No pin is ever replaced."""
     old = re.findall(r"pulumi-v([\d.]+)-", PULUMI.read_text())[0]
-    new, _ = newest("pulumi/pulumi", old)
-    release = f"https://github.com/pulumi/pulumi/releases/download/v{new}"
-    published = httpx.get(f"{release}/pulumi-{new}-checksums.txt", follow_redirects=True)
-    published.raise_for_status()
-    archives = re.findall(
-        r"(?m)^(\w{64}) .*?(pulumi-v[\d.]+-linux-(?:x64|arm64)\.tar\.gz)$", published.text
-    )
-    if len(archives) != 2:
-        sys.exit(f"error: {published.url} has no checksums for Linux\n  fix: try again later")
-    PULUMI.write_text("".join(f"{checksum}  {archive}\n" for checksum, archive in archives))
-    show("Pulumi on the runner", old, new)
+    new = max(PULUMI_CLI, pinned(LOCKS[0])["pulumi"], key=VersionInfo.parse)
+    pins = install_pulumi.checksums_in(PULUMI.read_text())
+    if not (published := install_pulumi.published_checksums(new)):
+        sys.exit(f"error: Pulumi {new} has no published checksums\n  fix: try again later")
+    lines = [
+        f"{pins.get(archive, checksum)}  {archive}\n" for archive, checksum in published.items()
+    ]
+    PULUMI.write_text("".join(lines))
+    show("the Pulumi CLI", old, new)
 
 
 def update_programs() -> None:

@@ -7,8 +7,6 @@ import os
 import re
 import subprocess
 import sys
-import tarfile
-from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -95,32 +93,21 @@ def run_step(script: str, folder: Path, variables: dict[str, str]) -> int:
     return subprocess.run(command, cwd=folder, env=variables, check=False).returncode
 
 
-@pytest.mark.parametrize("is_tampered", [False, True])
-def test_pulumi_is_installed_only_if_its_download_has_the_pinned_checksum(
-    tmp_path: Path, is_tampered: bool
+@pytest.mark.parametrize("is_installed", [False, True])
+def test_a_job_fails_and_caches_nothing_unless_pulumi_was_installed(
+    tmp_path: Path, is_installed: bool
 ) -> None:
-    """A tampered Pulumi would receive the passphrase and the state bucket's credentials."""
-    download = tmp_path / "download"
-    with tarfile.open(download, "w") as archive:
-        archive.addfile(tarfile.TarInfo("pulumi/pulumi"))
     setup = Path(".gitea/actions/setup")
-    pins = (REPOSITORY / setup / "pulumi.sha256").read_text()
-    if not is_tampered:
-        pins = re.sub(r"(?m)^\w+", sha256(download.read_bytes()).hexdigest(), pins)
-    (tmp_path / setup).mkdir(parents=True)
-    (tmp_path / setup / "pulumi.sha256").write_text(pins)
-    (tmp_path / "ops").symlink_to(REPOSITORY / "ops")
-    path = fake_tools(
-        tmp_path,
-        curl=f'cp {download} "$(basename "$2")"',
-        python3='mkdir -p "$3/bin" && ln -s /bin/true "$3/bin/pip"',
-    )
+    for folder in ("ops", "scripts"):
+        (tmp_path / folder).symlink_to(REPOSITORY / folder)
+    tools = "pip python pulumi" if is_installed else "pip python"
+    venv = f'mkdir -p "$3/bin" && for tool in {tools}; do ln -s /bin/true "$3/bin/$tool"; done'
+    path = fake_tools(tmp_path, python3=venv)
     runner = {"PATH": path, "RUNNER_TOOL_CACHE": str(tmp_path / "cache")}
     runner |= dict.fromkeys(("GITHUB_PATH", "GITHUB_ENV"), os.devnull)
     (step,) = yaml.safe_load((REPOSITORY / setup / "action.yaml").read_text())["runs"]["steps"]
     for _ in range(2):  # The next job must not find a rejected download in the cache.
-        assert bool(run_step(step["run"], tmp_path, runner)) == is_tampered
-        assert any(tmp_path.glob("cache/*/*/bin/pulumi")) != is_tampered
+        assert bool(run_step(step["run"], tmp_path, runner)) != is_installed
 
 
 @pytest.mark.parametrize(

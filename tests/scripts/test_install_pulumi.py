@@ -1,49 +1,88 @@
-"""Test the Pulumi CLI's installation with the real SDK and a fake download."""
+"""Test the Pulumi CLI's installation with a fake download. A forged CLI would get every secret."""
 
 from __future__ import annotations
 
 import io
 import os
+import tarfile
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
-from unittest import mock
 
+import httpx
 import pytest
 
+from honeydue.clients.pulumi.cli import supported_version
+from scripts import install_pulumi
 from scripts.install_pulumi import install
 
-INSTALLER: Final = rb"""#!/bin/sh -eu
-[ "$1 $2 $4" = "--no-edit-path --install-root --version" ]
-rm -rf "$3/bin"
-mkdir -p "$3/bin"
-cd "$3/bin"
-printf '#!/bin/sh\necho v%s\n' "$5" | tee pulumi > pulumi-language-python
-chmod +x pulumi*
-"""
+ARCHIVE: Final = f"pulumi-v{supported_version()}-darwin-arm64.tar.gz"
+CHECKSUMS: Final = f"pulumi-{supported_version()}-checksums.txt"
+WRONG: Final = f"{'0' * 64}  {ARCHIVE}\n".encode()
 
 
-def test_the_cli_and_its_language_host_are_added_to_the_virtualenv_once(tmp_path: Path) -> None:
+@pytest.fixture
+def release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, bytes]:
+    """Provide the files of a release for a Mac, of which no checksum is pinned."""
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w:gz") as archive:
+        for name in ("pulumi", "pulumi-language-python"):
+            member = tarfile.TarInfo(f"pulumi/{name}")
+            member.mode = 0o755
+            archive.addfile(member)
+    checksum = sha256(content.getvalue()).hexdigest()
+    files = {ARCHIVE: content.getvalue(), CHECKSUMS: f"{checksum}  {ARCHIVE}\n".encode()}
+
+    def get(url: str, **_: object) -> httpx.Response:
+        body = files.get(url.rpartition("/")[2])
+        return httpx.Response(200 if body else 404, content=body, request=httpx.Request("GET", url))
+
+    monkeypatch.setattr(httpx, "get", get)
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    monkeypatch.setattr("platform.machine", lambda: "arm64")
+    monkeypatch.setattr(install_pulumi, "PINS", tmp_path / "pins")
+    (tmp_path / "pins").touch()
     (tmp_path / "bin").mkdir()
+    return files
+
+
+@pytest.mark.parametrize("is_pinned", [False, True])
+def test_the_cli_and_its_language_host_are_added_to_the_virtualenv_once(
+    release: dict[str, bytes], tmp_path: Path, capsys: pytest.CaptureFixture[str], is_pinned: bool
+) -> None:
+    if is_pinned:
+        (tmp_path / "pins").write_bytes(release.pop(CHECKSUMS))
     (tmp_path / "bin/ops").touch(0o755)
-    with mock.patch("urllib.request.urlopen", return_value=io.BytesIO(INSTALLER)) as download:
-        install(tmp_path)
-        install(tmp_path)
-    download.assert_called_once()
+    install(tmp_path)
+    install(tmp_path)
+    assert capsys.readouterr().out.count("downloading") == 1
     installed = {file.name for file in tmp_path.glob("bin/*") if os.access(file, os.X_OK)}
     assert installed == {"ops", "pulumi", "pulumi-language-python"}
 
 
-@pytest.mark.filterwarnings("ignore::ResourceWarning")  # The SDK leaves its temporary file open.
-@pytest.mark.parametrize("response", [TimeoutError, io.BytesIO(b"#!/bin/sh\nexit 1")])
+@pytest.mark.parametrize(
+    ("pins", "published"), [(WRONG, None), (b"", WRONG), (b"", b"a login page")]
+)
+def test_an_unverified_archive_is_not_installed(
+    release: dict[str, bytes], tmp_path: Path, pins: bytes, published: bytes | None
+) -> None:
+    (tmp_path / "pins").write_bytes(pins)
+    if published:
+        release[CHECKSUMS] = published
+    with pytest.raises(SystemExit, match="checksum"):
+        install(tmp_path)
+    assert not any(tmp_path.rglob("pulumi*"))
+
+
 def test_a_failed_download_reports_the_cli_on_the_path(
-    response: object,
+    release: dict[str, bytes],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     (tmp_path / "pulumi").touch(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    with mock.patch("urllib.request.urlopen", side_effect=[response]):
-        install(tmp_path / "venv")
+    del release[ARCHIVE]
+    install(tmp_path / "venv")
     assert f"{tmp_path}/pulumi will be used" in capsys.readouterr().err
     assert not (tmp_path / "venv").exists()

@@ -91,10 +91,11 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
     written = (tmp_path / ".gitea/workflows/a.yaml").read_text()
     assert written == f"- uses: some/thing@{commit} # v4.10.0\n"
 
-    monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/pulumi/pulumi")
-    archives = [f"pulumi-v4.10.0-{machine}.tar.gz" for machine in ("linux-arm64", "linux-x64")]
+    (tmp_path / "ops").mkdir(exist_ok=True)
+    (tmp_path / "ops/requirements.lock").write_text("pulumi==4.10.0\n")
+    archives = [f"pulumi-v4.10.0-{machine}.tar.gz" for machine in ("darwin-arm64", "linux-x64")]
     lines = [f"{'ab' * 32}  {archive}\n" for archive in archives]
-    published = "".join([*lines, f"{'cd' * 32}  pulumi-v4.10.0-darwin-arm64.tar.gz\n"])
+    published = "".join([*lines, f"{'cd' * 32}  pulumi-v4.10.0-windows-x64.zip\n"])
     monkeypatch.setattr(
         "httpx.get",
         lambda url, **_: httpx.Response(200, text=published, request=httpx.Request("GET", url)),

@@ -12,7 +12,7 @@ runs:
         all="${RUNNER_TOOL_CACHE:-$HOME/.cache}/honeydue"
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
-        printf '%s\n' "PULUMI_HOME=$tools/pulumi" PULUMI_STACK=prod >> "$GITHUB_ENV"
+        printf '%s\n' "PULUMI_HOME=$tools/pulumi-home" PULUMI_STACK=prod >> "$GITHUB_ENV"
         echo TERM=dumb >> "$GITHUB_ENV" # Steps run in a terminal, so spinners would fill the log.
         [ -e "$tools/done" ] && exit
 
@@ -20,12 +20,6 @@ runs:
         python3 -m venv "$tools"
         "$tools/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
           --require-hashes --no-deps --requirement ops/requirements.lock
-        case "$(uname -m)" in aarch64) machine=arm64 ;; *) machine=x64 ;; esac
-        checksum=$(grep -- "-linux-$machine.tar.gz" "$checksums")
-        archive=${checksum##* }
-        version=${archive#pulumi-}
-        cd "$tools"
-        curl -fsSLO "https://github.com/pulumi/pulumi/releases/download/${version%-linux*}/$archive"
-        sha256sum --check --quiet <<< "$checksum"
-        tar --extract --strip-components=1 --directory=bin --file="$archive"
-        touch done
+        "$tools/bin/python" -m scripts.install_pulumi
+        test -x "$tools/bin/pulumi" # A failed download is only a warning there.
+        touch "$tools/done"
