@@ -121,8 +121,8 @@ copy_from_peers() {
   return 1
 }
 
-# The same for the standbys. An empty start would overwrite their data, so a silent one gets as
-# long as Kubernetes takes to evict it.
+# The same for the standbys. An empty start would overwrite their data, so one that is silent or
+# refuses gets as long as Kubernetes takes to evict it.
 copy_from_standbys() {
   if [ -n "$standby" ]; then
     waiting=$standby
@@ -134,9 +134,17 @@ copy_from_standbys() {
       copy_files "$peer" && return
       [ -e incoming/none ] && continue
     fi
-    has_passed "$began" $((7 * PATIENCE)) && [ "$(state_of "$peer")" = silent ] || waiting=$peer
+    has_passed "$began" $((7 * PATIENCE)) || waiting=$peer
   done
   return 1
+}
+
+wait_a_moment() {
+  if [ "${said-}" != "$waiting" ]; then
+    echo "waiting for the data of the pod $waiting. To continue without it, delete that pod with --force"
+  fi
+  said=$waiting
+  sleep 0.5
 }
 
 # Returns with `master`, with `copied`, or when no other pod has data.
@@ -152,11 +160,7 @@ find_data() {
       echo "empty start: no other pod had its data"
       return
     fi
-    if [ "${said-}" != "$waiting" ]; then
-      echo "waiting for the data of the pod $waiting. To continue without it, delete that pod with --force"
-    fi
-    said=$waiting
-    sleep 0.5
+    wait_a_moment
   done
   touch unsynced
 }
@@ -227,6 +231,17 @@ record_contact() {
   redis-cli CONFIG SET proc-title-template "standby $contact" > /dev/null
 }
 
+# A new master may have started without this standby's data, which replicating it will overwrite.
+# So the last two versions are kept. Only the operator restores one, since a FLUSHALL must last.
+keep_a_snapshot() {
+  redis-cli -e PING || return 1 # It is still loading.
+  keys=$(redis-cli -e INFO keyspace) || return 1
+  echo "$keys" | grep -q '^db' || return 0
+  mkdir -p kept
+  find kept -name '*.rdb' | sort -r | tail -n +2 | xargs rm -f
+  redis-cli -e SAVE && mv dump.rdb "kept/$(date -u +%Y-%m-%dT%H-%M-%S).rdb"
+}
+
 # Runs beside the standby. Kubernetes has chosen the pod in the Service, and that pod has started
 # from the newest data that it could find.
 follow_the_service() {
@@ -234,7 +249,7 @@ follow_the_service() {
   while kill -0 $$; do
     for serving in $(addresses "$SERVICE"); do
       if ! replication "^master_host:$serving.$" && [ "$(state_of "$serving")" = master ]; then
-        redis-cli REPLICAOF "$serving" 6379 || true
+        if keep_a_snapshot; then redis-cli REPLICAOF "$serving" 6379 || true; fi
       fi
     done
     sleep 2
@@ -274,7 +289,7 @@ wait_for_a_standbys_data() {
     waiting=""
     find_standby
     if copy_from_standbys || [ -z "$waiting" ]; then return; fi
-    sleep 0.5
+    wait_a_moment
   done
 }
 

@@ -107,7 +107,9 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
                     f"a new Redis pod started {ago(started)} and could not copy the data from a "
                     "previous pod or a standby. Queued tasks and sessions were lost"
                 )
-                yield Finding("Redis", "started empty", "", cause, fix, critical=False)
+                page = "docs/book/06-services.md#recover-keys-after-an-empty-start"
+                kept = f"the standby may have kept a snapshot: {page}"
+                yield Finding("Redis", "started empty", "", cause, kept, critical=False)
 
 
 def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:

@@ -66,7 +66,9 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
     def production() -> object:
         records = [record for record in dns_records() if record["type"] == "A"]
         keys = operator.output("adminKubeconfig")
-        return operator.servers(), records, keys, templates(operator), migrations(operator)
+        pods = templates(operator)
+        del pods["redis"]  # It hands its keys over to a pod with the new script.
+        return operator.servers(), records, keys, pods, migrations(operator)
 
     if not versions.has_the_previous_version():
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")

@@ -20,6 +20,7 @@ import pytest
 
 from honeydue.application.redis_manifests import SCRIPT, redis_files
 from honeydue.config.redis import RedisSettings
+from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries, cache
 from rehearsal.tools.system import dying_with_parent
 
@@ -512,3 +513,46 @@ def test_a_new_pod_is_not_ready_until_its_keys_are_on_its_disk(
     new.start()
     soon(lambda: new.execute("DBSIZE") == "20000")
     assert not new.step("ready")
+
+
+def test_the_book_recovers_the_keys_of_a_standby_that_an_empty_start_has_missed(
+    pods: tuple[RedisPod, RedisPod], add: Add
+) -> None:
+    old, new = pods
+    old.execute("FLUSHALL")
+    old.execute("MSET", "task", "queued", "writer", "outdated")
+    standby = add(is_standby=True)
+    standby.end(signal.SIGTERM)
+    standby.delete()  # Its files stay, but DNS no longer lists it.
+    old.delete()
+    new.start_and_wait()
+    standby.start()
+    write_through(new, standby)
+    assert standby.execute("GET", "task") == ""
+
+    (snapshot,) = standby.folder.glob("kept/*")
+    page = (REPOSITORY / "docs/book/06-services.md").read_text()
+    script = page.partition("### Recover keys")[2].split("```")[1].removeprefix("sh")
+    variables = {"DATA": str(standby.folder), "FILE": snapshot.name, "SERVICE": new.address}
+    variables |= {"REDISCLI_AUTH": PASSWORD, "PATH": os.environ["PATH"]}
+    subprocess.run(["busybox", "sh", "-c", script], env=variables, check=True, timeout=60)
+    assert new.execute("MGET", "task", "writer").split() == ["queued", new.address]
+
+    new.execute("FLUSHALL")
+    soon(lambda: standby.execute("DBSIZE") == "0")
+    new.delete()
+    assert add().execute("DBSIZE") == "0", "a deliberate flush lasts"
+
+
+def test_a_repair_does_not_wait_for_ever_for_a_standby_that_never_started(
+    pods: tuple[RedisPod, RedisPod], tmp_path: Path
+) -> None:
+    pod, absent = pods
+    pod.end(signal.SIGTERM)
+    (file,) = pod.folder.glob("appendonlydir/*.incr.aof")
+    file.write_bytes(file.read_bytes() + bytes(4096))
+    (tmp_path / "standbys").write_text(f"{absent.address}\n")
+    pod.start()
+    soon(pod.responds)
+    assert pod.execute("DBSIZE") == "20000"
+    assert absent.address in (pod.folder / "log").read_text()
