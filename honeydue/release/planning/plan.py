@@ -294,6 +294,7 @@ class Plan:
             action="infrastructure" if action == "deploy" and not self.deploys else action,
             status="pending",
             phase="infrastructure",
+            commit="" if action == "deploy" else self.release.commit,
             changed=tuple(map(changes.short_name, self.changes)),
             templates=self.templates,
             rerendered=tuple(self.rerendered),

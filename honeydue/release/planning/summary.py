@@ -8,8 +8,9 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
-from honeydue.config import changes, messages, order, services
+from honeydue.config import changes, messages, order, preset, services
 from honeydue.config.changes import RELEASE
+from honeydue.config.parsing import parse
 from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
 from honeydue.config.settings import Settings
 from honeydue.release.history.history import Revision
@@ -111,10 +112,26 @@ def _steps(plan: Plan) -> Iterator[Line]:
         if not all(one.templates for one in plan.history.live):  # Version 3.0.0 recorded none.
             condition = ", if their pod templates change"
         yield "restart", ", ".join(plan.restarts) + condition
+        yield from _connection_limit(plan)
     if plan.rerendered:
         names = ", ".join(plan.rerendered)
         yield "update", f"this repository or the infrastructure settings have changed for {names}"
         yield "", "A rollback cannot undo that. To undo it, revert that change and deploy again"
+
+
+def _connection_limit(plan: Plan) -> Iterator[Line]:
+    """Explain why scaling one of honeyDue's services restarts the others."""
+    setting = f"honeydue:environment.{preset.CONNECTIONS}"
+    new = plan.settings.environment.get(preset.CONNECTIONS)
+    if not new or changes.value(plan.settings.config, setting) is not None:
+        return
+    try:
+        old = parse(plan.settings.stack, plan.history.config).environment.get(preset.CONNECTIONS)
+    except messages.SettingsError:
+        return
+    if old and old != new:
+        yield "", f"Each pod's share of the database's connections will change from {old} to {new}"
+        yield "", f"To scale without restarts, pin it with {setting}"
 
 
 def _migrations(plan: Plan) -> Iterator[Line]:

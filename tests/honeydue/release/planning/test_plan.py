@@ -512,3 +512,14 @@ def test_a_paused_job_is_never_resumed_without_consent() -> None:
     assert (dangers(plan), plan.restarts) == ([], [])
     rollback = production.run(plan).plan_rollback()
     assert "digest" in only_danger(rollback, DangerKind.RESUMED_SERVICE)
+
+
+def test_the_summary_says_why_scaling_restarts_pods_and_how_to_prevent_it() -> None:
+    scale, pin = {"services.api.replicas": 4}, {"environment.DB_MAX_OPEN_CONNS": "9"}
+    assert "environment.DB_MAX_OPEN_CONNS" in str(summarize(after({}).plan(edited(FIRST, scale))))
+    assert not after(pin).plan(edited(FIRST, pin | scale)).restarts
+
+
+def test_a_rebuild_is_recorded_with_its_commit() -> None:
+    production = after({}).run(after({}).plan_restore("rebuild", FIRST))
+    assert production.history.revisions[-1].commit == "aaaaaaa"
