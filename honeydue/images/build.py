@@ -44,6 +44,7 @@ from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError
 from honeydue.local import processes
+from honeydue.local.git import fetch_command
 from honeydue.local.threads import map_concurrently
 from honeydue.local.tools import install
 from honeydue.local.waiting import waiting_for
@@ -70,7 +71,7 @@ CAUSES: Final = (
         "git",
         "not a valid object name|not a tree object",
         "the checkout {checkout} does not have the commit {commit}",
-        "git -C {checkout} fetch",
+        "{fetch}",
     ),
     (
         "git",
@@ -234,6 +235,7 @@ def explained(request: BuildRequest) -> Iterator[None]:
         for tool, pattern, *texts in CAUSES:
             if tool == failed.tool and re.search(pattern, failed.last_error.lower()):
                 values = {**vars(request), "config_set": suggest.pulumi("config set")}
+                values["fetch"] = fetch_command(request.checkout)
                 cause, fix = (text.format_map(values) for text in texts)
                 raise BuildError(cause, fix, failed.output) from None
         raise

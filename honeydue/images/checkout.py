@@ -11,6 +11,7 @@ from honeydue.config.base import INHERITED
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
+from honeydue.local.git import fetch_command
 from honeydue.local.processes import run
 
 
@@ -34,8 +35,8 @@ class Checkout:
             return commit
         if name := self._git("rev-parse", "--verify", "--short=7", f"{commit}^{{commit}}"):
             return name
-        if (self.folder / ".git").exists():
-            raise OpsError(f"{self.folder} has no commit {commit}", f"git -C {self.folder} fetch")
+        if self._git("rev-parse", "--git-dir"):
+            raise OpsError(f"{self.folder} has no commit {commit}", fetch_command(str(self.folder)))
         if not re.fullmatch("[0-9a-f]{7,40}", commit):
             raise OpsError(
                 f"{self.folder} is not a git checkout, so the commit {commit} is unknown",
