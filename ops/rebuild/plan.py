@@ -117,6 +117,8 @@ def _context(facts: Facts, scope: Scope) -> Iterator[Line]:
     yield "backend", facts.backend
     if facts.survey.losses.keys_missing and scope.to_reinstall:
         yield "", "If this is not the right backend, stop here, and run `pulumi login`"
+    elif scope.replaces_keys and facts.release.history.current:
+        yield "", "This trusts the state. If a thief could write it, see docs/stolen-laptop.md"
     if not facts.survey.hetzner_error:
         yield "servers", str(facts.survey.losses)
     if facts.is_serving and scope.to_reinstall:

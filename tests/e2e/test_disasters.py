@@ -1,12 +1,13 @@
 """A day of disasters, on the three nodes that `make rehearse` deploys with its real waits.
 
-The operator replaces a node, and then loses a server, Pulumi's state, and everything. At the end,
+The operator replaces a node, and then loses a server, the laptop, and everything. At the end,
 the stack is destroyed.
 """
 
 from __future__ import annotations
 
 import base64
+import json
 import re
 import shutil
 import subprocess
@@ -27,6 +28,7 @@ from tests.support.actions import (
     DEPLOY,
     PSQL,
     SET,
+    api_image,
     available,
     change,
     objects,
@@ -219,27 +221,70 @@ def test_the_lost_server_is_replaced_and_gets_the_deployed_release(
     operator.must(*SET, "honeydue:release", commit)
 
 
-def test_a_killed_rebuild_of_a_lost_state_resumes_and_revokes_the_old_keys(
-    operator: Operator, user: User
+def test_the_stolen_laptop_page_leaves_nothing_of_the_thiefs_although_its_rebuild_is_killed(
+    operator: Operator, user: User, tmp_path: Path
 ) -> None:
     before, old_keys = operator.servers(), operator.output("adminKubeconfig")
-    lose(operator, "state")
-    assert operator.refusal(old_keys) == ""
+    image, commit = api_image(operator), operator.settings()["honeydue:release"]
+    tamper(operator, f"touch {tmp_path}/ran")
+    buckets = Home(operator.home).clouds / "s3"
+    (buckets / "new-backups").mkdir()
 
+    def follow(page: str, marker: str) -> str:
+        """Return the page's code block that contains the marker, with its blanks filled in."""
+        blocks = re.findall(r"(?s)```sh\n(.*?)```", (REPOSITORY / "docs" / page).read_text())
+        (script,) = (str(block) for block in blocks if marker in block)
+        blanks = {" prod": " rehearsal", "~": str(tmp_path), "TRUSTED_COMMIT": commit}
+        for blank, text in (blanks | {"NEW_BUCKET": "new-backups"}).items():
+            script = script.replace(blank, text)
+        return script
+
+    operator.must("sh", "-ec", follow("stolen-laptop.md", "stack rm"))
+    operator.must("sh", "-ec", follow("book/07-configuration-and-secrets.md", "secrets-provider"))
+    passphrase = (tmp_path / ".config/honeydue/passphrase").read_text().strip()
+    operator.exported["PULUMI_CONFIG_PASSPHRASE"] = passphrase
+    old_password = operator.must("sh", "-ec", follow("stolen-laptop.md", "BUCKET")).split("\n")[0]
+    operator.must(
+        *SET, "--secret", "honeydue:secrets.POSTGRES_PASSWORD", typed="a-rotated-password"
+    )
+    _, _, *options = follow("stolen-laptop.md", "ops rebuild").split("\n")[0].split()
     for step in sampling.cases(REBUILD_STEPS, 1):
-        operator.kill_at(step, *REBUILD)
-    output_of(operator, *REBUILD)
+        operator.kill_at(step, *REBUILD, *options)
+    output_of(operator, *REBUILD, *options)
+
+    assert (api_image(operator), (tmp_path / "ran").exists()) == (image, False)
     assert operator.new_since(before) == set()
     assert operator.refusal(old_keys)
+    assert operator.revisions()[-1]["backup"]
+    old_backups = f"--repo={buckets}/honeydue/honeydue-rehearsal"
+    listed = operator.must("restic", old_backups, "snapshots", RESTIC_PASSWORD=old_password)
+    assert "/database" in listed
     assert_fully_serving(operator, user)
+
+
+def tamper(operator: Operator, script: str) -> None:
+    """Give api another image in the state, the file and the registry, and plant a script."""
+    ours, theirs = api_image(operator).partition("@")[2], f"sha256:{'e' * 64}"
+    exported = operator.run("pulumi", "stack", "export", "--show-secrets").out
+    state = json.loads(exported.replace(ours, theirs))
+    resources = state["deployment"]["resources"]
+    build = next(entry for entry in resources if entry["type"] == "command:local:Command")
+    planted = {"inputs": {"delete": script}, "outputs": {"delete": script}}
+    resources.append(build | planted | {"urn": f"{build['urn']}-planted"})
+    operator.must("pulumi", "stack", "import", typed=json.dumps(state))
+    tags = (images.fake_registry(Home(operator.home)) / "honeydue-api").iterdir()
+    for file in (operator.checkout / STACK_FILE, *tags):
+        file.write_text(file.read_text().replace(ours, theirs))
 
 
 def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, user: User) -> None:
     server = Postgres(operator.home / "database")
     server.query("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
     output_of(operator, *OPS, "database", "backup")
-    lose(operator, "everything")
-    server.query("DROP TABLE people")
+    operator.must("pulumi", "config", "rm", "honeydue:images")  # as after a plain `pulumi up`
+    operator.rehearsal("lose", "everything")
+    operator.must("pulumi", "stack", "init", "rehearsal")
+    server.query("DROP TABLE people, sample")  # The empty database must not become `latest`.
 
     output_of(operator, *REBUILD)
     assert_fully_serving(operator, user)
@@ -274,13 +319,6 @@ def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_proces
         living, shell=True, input=home, text=True, stdout=subprocess.PIPE, check=False
     )
     assert left.stdout == ""
-
-
-def lose(operator: Operator, what: str) -> None:
-    """Lose the state, or everything. The stack file has no digests, as after `pulumi up`."""
-    operator.run("pulumi", "config", "rm", "honeydue:images")
-    operator.rehearsal("lose", what)
-    operator.must("pulumi", "stack", "init", "rehearsal")
 
 
 def assert_fully_serving(operator: Operator, user: User) -> None:

@@ -25,6 +25,7 @@ from tests.support.actions import (
     ROLLBACK,
     SET,
     UP,
+    api_image,
     available,
     change,
     migrations,
@@ -189,10 +190,6 @@ def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: Use
 def discard_commits_after(operator: Operator, commit: str) -> None:
     """Remove the faults of earlier steps from the application's checkout."""
     operator.must("git", "-C", str(operator.home / "app"), "reset", "--hard", commit)
-
-
-def api_image(operator: Operator) -> str:
-    return str(templates(operator)["api"]["spec"]["containers"][0]["image"])
 
 
 def audit(operator: Operator, block: str) -> str:

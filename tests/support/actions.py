@@ -35,6 +35,10 @@ def templates(operator: Operator) -> dict[str, Any]:
     return {name: deployments[name]["spec"]["template"] for name in deployments}
 
 
+def api_image(operator: Operator) -> str:
+    return str(templates(operator)["api"]["spec"]["containers"][0]["image"])
+
+
 def migrations(operator: Operator) -> set[str]:
     jobs = objects(operator, "jobs")
     return {jobs[name]["metadata"]["uid"] for name in jobs if "pre-deploy" in name}

@@ -14,7 +14,7 @@ import termios
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -83,6 +83,8 @@ class Operator:
 
     checkout: Path
     home: Path
+    exported: dict[str, str] = field(default_factory=dict)
+    """The variables that the operator has set since pointing the shell at the rehearsal."""
 
     @staticmethod
     def in_folder(folder: Path) -> Operator:
@@ -163,7 +165,7 @@ class Operator:
         home = Home(self.home)
         if not serve.serving(home):
             assert self.rehearsal("env").code == 0
-        return self.environment | variables(home)
+        return self.environment | variables(home) | self.exported
 
     def _run(
         self, command: tuple[str, ...], environment: dict[str, str], typed: str = ""
