@@ -61,11 +61,10 @@ jobs:
           setting=honeydue:release
           if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
           COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
-          consent=
-          if [ "$ALLOW_DANGER" = true ]; then consent=--allow-danger; fi
-          case "$GITHUB_EVENT_NAME" in
-            push) python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
-            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ${consent:+"$consent"} ;;
+          case "$GITHUB_EVENT_NAME,$ALLOW_DANGER" in
+            push,*) python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
+            *,true) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes --allow-danger ;;
+            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
           esac
       - name: commit the settings
         # The next `pulumi up` reads the deployed commit from the settings.

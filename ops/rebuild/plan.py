@@ -102,7 +102,7 @@ def _keep_the_cluster_usable(facts: Facts, options: Options, scope: Scope) -> It
     if scope.recreates_cluster:
         return
     members = [name for name in losses.lost if name in survey.nodes]
-    if not (survey.to_take_out or losses.off or members):
+    if not (survey.to_take_out or losses.off):
         return
     yield steps.Lock(None if survey.hetzner_error else losses, options.break_lock)
     if survey.to_take_out:

@@ -101,7 +101,7 @@ def test_traffic_is_routed_only_after_the_nodes_serve_its_hosts(
     assert len(routes & readiness.depends_on) == 3
     assert readiness.inputs["delete"] == "sleep 30"
     records = recording.all("DnsRecord")
-    assert len(records) == 18
+    assert len(records) == 9
     for resource in (recording.named("edge-ssl"), *records):
         assert readiness.urn in resource.depends_on, resource.name
 

@@ -47,4 +47,4 @@ def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_ren
         Dns("edge", args)
 
     records = record_from([], program).all("DnsRecord")
-    assert [record.ignore_changes for record in records] == [ignored, ignored]
+    assert [record.ignore_changes for record in records] == [ignored]

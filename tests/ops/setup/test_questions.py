@@ -41,7 +41,7 @@ def test_init_encrypts_every_secret_and_a_second_run_changes_nothing(
         *("yes", urgent, warning),
     ]
 
-    assert prod.ops("init", piped=answers) == 0
+    assert prod.ops("init", piped=[*answers, "/api/version/"]) == 0
 
     generated = prod.setting("honeydue:database.backups.password")
     assert len(generated) >= 32
