@@ -53,7 +53,7 @@ IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse tes
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
-	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1) $(SWEEP:%=SWEEP=%) $(STACK:%=STACK=%)
+	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(SWEEP:%=SWEEP=%) $(STACK:%=STACK=%)
 else
 rehearse: $(STAMP) ## deploy a local copy of production (STACK=prod: your settings; IMAGES=1: real images)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
@@ -62,12 +62,12 @@ rehearse: $(STAMP) ## deploy a local copy of production (STACK=prod: your settin
 test: $(STAMP) ## run the fast tests
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
 	@$(BIN)/python -m rehearsal.tools
-	@$(PYTEST) -m "not (gate or long)"
+	@$(PYTEST) -m "not gate"
 
-test-gate: $(STAMP) ## run the slow tests (SWEEP=7: the sampled ones, with that seed; ALL=1: the long ones too)
+test-gate: $(STAMP) ## run the slow tests (SWEEP=7: the sampled ones, with that seed)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools all
-	@$(PYTEST) -m $(if $(SWEEP),sampled,$(if $(ALL),"gate or long",gate))
+	@$(PYTEST) -m $(if $(SWEEP),sampled,gate)
 
 bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (about an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images

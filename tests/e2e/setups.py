@@ -41,8 +41,3 @@ def rehearse(operator: Operator, *options: str) -> None:
     """Run what `make rehearse` runs."""
     result = operator.rehearsal(*options)
     assert result.code == 0, result.text
-
-
-def three_nodes(operator: Operator) -> None:
-    shorten_waits(operator)
-    operator.up()
