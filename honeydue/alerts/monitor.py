@@ -118,7 +118,10 @@ class Monitor:
             try:
                 problems.extend(check(now))
             except Exception as error:
-                problems.append(_failed_check(name, _reason(error), urgent=urgent))
+                failure = _failed_check(name, _reason(error), urgent=urgent)
+                # A check that finds only warnings must not hold the urgent alert.
+                finds_outages = urgent or check == self._requests
+                problems.append(failure if finds_outages else failure._replace(hides=""))
             return problems
 
         with ThreadPoolExecutor(len(checks)) as pool:

@@ -93,7 +93,7 @@ class Baseline:
 
     @cached_property
     def requests(self) -> list[Request]:
-        return with_long_polls(self.logged, self.long_polls)
+        return with_long_polls(self._relevant(self.logged), self.long_polls)
 
     @property
     def failures(self) -> Counts:
@@ -103,8 +103,10 @@ class Baseline:
         """Return True if the alert's rule holds for these requests, and did not hold before."""
         if users_get_errors(self.requests) and (self.earlier is None or self.earlier.is_alarming):
             return False
-        others = [request for request in requests if request.path not in self.failing_paths]
-        return users_get_errors(others)
+        return users_get_errors(self._relevant(requests))
+
+    def _relevant(self, requests: Collection[Request]) -> list[Request]:
+        return [request for request in requests if request.path not in self.failing_paths]
 
 
 @dataclass(frozen=True, kw_only=True)

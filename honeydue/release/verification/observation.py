@@ -44,6 +44,7 @@ from honeydue.release.verification import canary, evidence, smoke_test
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1
+RETRY_SECONDS: Final = 3
 OLD_POD_SECONDS: Final = 20
 """How long the observation waits for old pods to exit. An upload may keep one for minutes."""
 ALONE_SECONDS: Final = 10
@@ -124,7 +125,7 @@ class Verification:
         Call this just before the first migration or new pod. Return the failures, for the history.
         """
         if self._period and not self._baselines:
-            log = traffic.read(self._cluster, BASELINE_SECONDS)
+            log = self._read_log(BASELINE_SECONDS)
             self._has_complete_baseline = log.is_complete
             checks = smoke_test.checks(self._plan.settings.services)
             failing = [check for check in checks if check.url in self._failing_urls]
@@ -133,6 +134,14 @@ class Verification:
                 paths = [logged_path(check.url) for check in failing if check.service_name == name]
                 self._baselines[name] = Baseline(own, self._plan.earlier_baseline(name), paths)
         return {name: baseline.failures for name, baseline in self._baselines.items()}
+
+    def _read_log(self, seconds: float) -> traffic.AccessLog:
+        """Read the access log. A deploy needs it, and so retries once; a restore does not wait."""
+        log = traffic.read(self._cluster, seconds)
+        if log.is_readable or self._plan.target or not self._earlier_pods:
+            return log
+        time.sleep(RETRY_SECONDS)
+        return traffic.read(self._cluster, seconds + RETRY_SECONDS)
 
     def _earlier_pods_of(self, name: str) -> list[Pod]:
         return [pod for pod in self._earlier_pods if label(pod) == name]
@@ -282,7 +291,7 @@ class Verification:
             self._require_ready(name, pods)
         if name not in self._public_services:
             return "no restarts"
-        log = traffic.read(self._cluster, time.monotonic() - filled(observation.since))
+        log = self._read_log(time.monotonic() - filled(observation.since))
         if not (log.is_readable or self._plan.target):
             raise PlatformError(canary.unreadable_log(name) + self._anyway)
         own = traffic.served_by(pods, log.requests)

@@ -34,7 +34,7 @@ Simulate = Callable[..., FakeRollout]
 def cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeApi:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # Failed pods' logs are saved there.
     cluster = FakeApi()
-    cluster.own_the_clock(monkeypatch, canary, rollout)
+    cluster.own_the_clock(monkeypatch, canary, observation, rollout)
     return cluster
 
 

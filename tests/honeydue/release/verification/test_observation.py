@@ -236,7 +236,8 @@ def test_invariant_18_no_traffic_prolongs_the_observation(start: Start, world: W
     lines: list[str] = []
     with suppress(OpsError):
         verification.finish(lines.append)
-    assert (world.now, len(lines)) == (13, 12), "it reports each second of its wait"
+    assert world.now == (13 if world.has_a_log else 19), "each of two reads is retried once"
+    assert len(lines) == 12, "it reports each second of its wait"
 
 
 @pytest.mark.sampled
