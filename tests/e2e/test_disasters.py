@@ -186,6 +186,7 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
     pods = templates(operator)
     operator.behave("api", "answers-500")
     change(operator, {"api": {"smokeTest": []}})  # It would reject this release.
+    change(operator, {"worker": {"environment": {"RELEASE": "bad"}}})
     output_of(operator, *DEPLOY, "--no-verify", "--no-backup")
     node = node_of(operator, "worker")
     operator.rehearsal("lose", "server", node)
