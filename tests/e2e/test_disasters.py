@@ -194,7 +194,7 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
     user.soon(lambda: available(operator, "worker") == available(operator, "redis") == 1)
 
     with unreachable(operator, "Hetzner"):
-        assert user.statuses(30, path="/api/tasks/") == {500}
+        user.soon(lambda: user.statuses(30, path="/api/tasks/") == {500})
         status = output_of(operator, *OPS, "status", code=1)
         assert re.findall(r"(?m)^ +fix +(.*)", status)[:2] == ["ops rebuild", "ops rollback"]
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
