@@ -162,9 +162,12 @@ def test_verify_reports_vanished_rows_and_tables(pods: Pods, server: Postgres) -
     assert pods.job("fetch", "test") == "restored 2 tables with 1 rows\n", "it is said once"
 
 
-def test_a_backup_without_a_table_is_an_error(pods: Pods) -> None:
-    pods.job("dump", "store")
-    assert pods.step("test").returncode
+def test_a_backup_without_a_table_is_not_stored_and_is_an_error_except_in_a_deploy(
+    pods: Pods,
+) -> None:
+    assert pods.step("dump").returncode
+    pods.job("dump", "store", PURPOSE="before revision 1")
+    assert not pods.bucket.exists()
 
 
 @pytest.mark.parametrize("statement", ["ALTER TABLE notes ADD done boolean", "TRUNCATE notes"])
