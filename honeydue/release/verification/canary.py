@@ -100,14 +100,15 @@ class Canary:
             if verdict in REASONS:
                 self._reject(REASONS[verdict], sample)
             if unserved := probe.step(trial):
-                self._reject(f"it does not respond to {unserved} with a 2xx status", sample)
+                advice = f"\n  If you expect this, change honeydue:services.{name}.smokeTest"
+                self._reject(f"it does not respond to {unserved} with a 2xx status", sample, advice)
         if not _ready_since(sample.new_pods):
             self._reject("it is no longer ready", sample)
         if not sample.was_read:
             raise PlatformError(unreadable_log(name) + self.anyway)
         self._announce(sample.trial, probe)
 
-    def _reject(self, reason: str, sample: _Sample) -> None:
+    def _reject(self, reason: str, sample: _Sample, advice: str = "") -> None:
         trial = sample.trial
         other = f"old pods: {describe(trial.old)}"
         if trial.share == 1:
@@ -115,7 +116,7 @@ class Canary:
         what = f"{self.service.name}: the canary was rejected, because {reason}"
         what += f"\n  new pod:  {describe(trial.new)}\n  {other}"
         error = evidence.explain(self.cluster, what, sample.new_pods, trial.new)
-        error.what += self.anyway
+        error.what += advice or self.anyway
         raise error
 
     def _announce(self, trial: Trial, probe: CanaryProbe) -> None:
