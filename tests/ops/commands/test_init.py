@@ -217,6 +217,7 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
         "no",  # backups
         *("pg.vendor.net", "", "notes", "notes", "a-password"),
         "no",  # alerts
+        "none",  # the smoke test
     )
     init.init(stack)
     assert stack.settings.checked().image_prefix == "registry.acme.dev/acme/notes"
@@ -296,6 +297,7 @@ def test_one_run_completes_the_documented_settings_of_another_application(
         *("a-session-key", "pg.vendor.net", "", "notes", "notes", "a-password"),
         *("s3.vendor.net", "nbg1", "notes-backups", "an-access-key", "a-secret-key"),
         "no",  # alerts
+        "none",  # the smoke test
     )
     init.init(stack)
     settings = stack.settings.checked()
