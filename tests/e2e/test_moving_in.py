@@ -38,7 +38,7 @@ def ready_to_move(operator: Operator) -> None:
     keep_one_node(operator)
     operator.edit("honeydue:secrets", lambda _: {})
     old = operator.home / "old"
-    typed = f"{old}/web\n/api/database\n"
+    typed = f"{old}/web\n/\n"  # Simulated pods cannot reach the database.
     output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=typed)
     (operator.home / "init.log").write_text(output)
     operator.up()
@@ -74,7 +74,7 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
         assert secret not in plaintext
     services = operator.settings()["honeydue:services"]
     assert {*services} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
-    assert services["api"]["smokeTest"] == ["/api/database"]
+    assert services["api"]["smokeTest"] == ["/"]
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
