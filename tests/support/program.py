@@ -103,7 +103,8 @@ def rerun(
     settings = sample.settings(*changes, stack=stack)
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     monkeypatch.setattr(
-        "honeydue.clients.pulumi.state.resources_now", lambda *_: [*map(vars, state)]
+        "honeydue.clients.pulumi.state.resources_now",
+        lambda *_: [{"id": one.outputs.get("id", one.name), **vars(one)} for one in state],
     )
     return record(
         lambda: runpy.run_path(str(MAIN)),
