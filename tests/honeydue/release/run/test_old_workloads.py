@@ -86,10 +86,11 @@ def test_a_renamed_singleton_stops_before_the_new_one_starts(cluster: Cluster) -
     assert [*map(label, running)] == ["clock"]
 
 
-def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
+def test_a_singleton_that_is_pinned_to_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
     cluster.create(Node(metadata=ObjectMeta(name="lost")))
     try:
-        create(cluster, "stranded", nodeName="lost")
+        for_ever = {"key": "node.kubernetes.io/unreachable", "operator": "Exists"}
+        create(cluster, "stranded", nodeName="lost", tolerations=[for_ever])
         until(lambda: "stranded" in names(cluster, Pod))
         for _ in range(2):
             with pytest.raises(OpsError, match="lost is not Ready and still has a pod of stranded"):
