@@ -27,6 +27,7 @@ from tests.support.fake_rollout import LOG, PATH, FakeRollout
 from tests.support.releases import FIRST, after, edited
 
 RELEASE: Final = edited(FIRST, {"release": "bbbbbbb", "verifySeconds": "5"})
+WHILE_PAUSED: Final = observation.RETRY_SECONDS + 0.5  # FakeApi has no access log to read.
 Simulate = Callable[..., FakeRollout]
 
 
@@ -130,7 +131,7 @@ def test_a_failed_canary_is_removed_unless_that_would_overwrite_a_manual_change(
     api = add_rollout(cluster, "api", old=3, new=1)  # The new pod never becomes ready.
     cluster.add_pod("api-old-1", "api", metadata={"labels": {rollout.TEMPLATE_HASH: "old"}})
     if manual:
-        cluster.later[0.5] = lambda: api["spec"].update(template=template("hotfix"))
+        cluster.later[WHILE_PAUSED] = lambda: api["spec"].update(template=template("hotfix"))
     with pytest.raises(OpsError):
         roll_out(cluster)
     assert (image_of(api), api["spec"]["paused"]) == (image, manual)
@@ -142,7 +143,7 @@ def test_a_service_with_one_pod_keeps_it_while_its_canary_is_judged(cluster: Fak
     api["spec"] |= {"replicas": 1, "minReadySeconds": 0}
     cluster.add_pod("api-old-1", "api", metadata={"labels": {rollout.TEMPLATE_HASH: "old"}})
     during: dict[str, Any] = {}
-    cluster.later[0.5] = lambda: during.update(api["spec"])
+    cluster.later[WHILE_PAUSED] = lambda: during.update(api["spec"])
     with pytest.raises(OpsError):
         roll_out(cluster)
     assert during["paused"]
