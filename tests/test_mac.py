@@ -45,7 +45,8 @@ NEWER_MAKE: Final = r"""(?mx)
 """
 NOT_ON_A_MAC: Final = r"""(?x)
     \b(timeout|sha256sum|getent|flock|nproc|setsid|tac)\s       # programs
-    | \b(cp|cut|date|head|ln|ls|mktemp|mv|readlink|rm|sed|stat|tail|touch|xargs)\s([^|;&\n]*\s)?--\w
+    | (?<!pulumi\sstack\s)
+      \b(cp|cut|date|head|ln|ls|mktemp|mv|readlink|rm|sed|stat|tail|touch|xargs)\s([^|;&\n]*\s)?--\w
     | \bsed\s[^|;&\n]*-i | \bdate\s+-d | \bstat\s+-c | \bgrep\s+-\w*P | \bbase64\s+-w
     | \b(mapfile|readarray|coproc)\b | \b(declare|local)\s+-[An] | \bwait\s+-n   # of bash 4
     | \$\{\w+(,|\^|@) | &>> | \|&
