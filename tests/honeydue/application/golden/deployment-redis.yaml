@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/spec-hash: ed1d20cb5d
+    honeydue.com/spec-hash: 02d498cb6e
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
@@ -206,5 +206,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-21228029de
+          name: honeydue-redis-config-ca0f925faf
         name: config
