@@ -22,7 +22,7 @@ class Death(StrEnum):
     GONE = "its server no longer exists"
     OFF = "its server is powered off"
     NOT_READY = "it is not Ready"
-    SILENT = "its public address times out, although another node responds"
+    UNREACHABLE = "its public address times out, although another node responds"
 
 
 def dead_nodes(
@@ -31,12 +31,12 @@ def dead_nodes(
     *,
     gone: Collection[str] = (),
     off: Collection[str] = (),
-    silent: Collection[str] = (),
+    unreachable: Collection[str] = (),
 ) -> dict[str, Death]:
     """Return those of the named nodes that must get no traffic. Missing evidence condemns none.
 
     `readiness` tells whether each node that Kubernetes lists is Ready, and is None if the cluster
-    does not respond. `silent` comes from `Cluster.silent_managers`.
+    does not respond. `unreachable` comes from `Cluster.unreachable_managers`.
     """
     dead = {}
     for name in sorted(names):
@@ -46,8 +46,8 @@ def dead_nodes(
             dead[name] = Death.OFF
         elif readiness is not None and not readiness.get(name):
             dead[name] = Death.NOT_READY
-        elif name in silent:
-            dead[name] = Death.SILENT
+        elif name in unreachable:
+            dead[name] = Death.UNREACHABLE
     return dead
 
 

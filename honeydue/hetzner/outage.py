@@ -97,7 +97,7 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
 def nodes_out_of_dns(settings: Settings, readiness: Mapping[str, bool] | None) -> set[str]:
     """Return the dead nodes, to which DNS must not send traffic. They are never all nodes.
 
-    `readiness` is None if the cluster is unreachable. Silence keeps a node out of DNS, but only
+    `readiness` is None if the cluster is unreachable. A timeout keeps a node out of DNS, but only
     `ops rebuild` takes one out for that reason.
     """
     cluster = settings.cluster
@@ -115,8 +115,12 @@ def nodes_out_of_dns(settings: Settings, readiness: Mapping[str, bool] | None) -
         down = gone | (parked & existing)
     else:
         ready = {name for name in existing if readiness.get(name)}
-        silent = Cluster(kubeconfig).silent_managers(ready) if parked & ready else set()
-        down = set(health.dead_nodes(existing | gone, readiness, gone=gone, silent=silent & parked))
+        unreachable = Cluster(kubeconfig).unreachable_managers(ready) if parked & ready else set()
+        down = set(
+            health.dead_nodes(
+                existing | gone, readiness, gone=gone, unreachable=unreachable & parked
+            )
+        )
         if down - parked - gone and not _is_any_in_dns(settings, names - down):
             down &= parked | gone
     return down if names - down else set()

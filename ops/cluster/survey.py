@@ -33,7 +33,7 @@ class Survey:
     losses: Losses = field(default_factory=Losses)
     hetzner_error: OpsError | None = None
     nodes: Mapping[str, Node] = field(default_factory=dict)
-    silent: frozenset[str] = frozenset()
+    unreachable: frozenset[str] = frozenset()
     maintenance: MaintenancePlan | None = None
     cluster_error: OpsError | None = None
     records: Sequence[Record] = ()
@@ -51,7 +51,7 @@ class Survey:
             None if self.cluster_error else readiness,
             gone=gone,
             off=self.losses.off,
-            silent=self.silent,
+            unreachable=self.unreachable,
         )
 
     @property
@@ -84,7 +84,9 @@ def take_survey(stack: Stack) -> Survey:
         with suppress(OpsError):  # Status reports a forged plan, and nothing obeys it.
             survey = replace(survey, maintenance=unfinished(stack.connect()))
     if any(survey.cluster_error or survey.nodes[name].problem for name in survey.alive):
-        survey = replace(survey, silent=frozenset(stack.connect().silent_managers(survey.alive)))
+        survey = replace(
+            survey, unreachable=frozenset(stack.connect().unreachable_managers(survey.alive))
+        )
     if not (survey.dead or survey.losses.cluster_lost or survey.losses.keys_missing):
         return survey
     try:

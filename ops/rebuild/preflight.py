@@ -116,9 +116,9 @@ def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
     if scope.is_locked_out:
         yield Check(Subject.CLUSTER, OpsError("not checked until the firewall allows this machine"))
     elif survey.cluster_error and not losses.off:
-        if survey.silent:
+        if names := ", ".join(sorted(survey.unreachable)):
             fix = (
-                f"restart {', '.join(sorted(survey.silent))} at {CONSOLE}. If that does not help, "
+                f"restart {names} at {CONSOLE}. If that does not help, "
                 f"delete those servers there, then: {options.command()}"
             )
         elif facts.vendors.own_address:

@@ -51,8 +51,8 @@ ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label that marks a node as a manager: a control plane node that runs etcd."""
 JOIN_SECONDS: Final = 60
 """How long to wait for a node to join or leave etcd."""
-SILENT_PROBES: Final = 4
-"""How often in a row a manager must time out to count as silent."""
+PROBE_ATTEMPTS: Final = 4
+"""The number of consecutive timeouts after which a manager is considered unreachable."""
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
 """How long a drain waits for pods to start on other nodes and for uploads to finish."""
 WHERE_TO_LOOK: Final = (
@@ -155,11 +155,11 @@ class Cluster(Kubernetes):
         return nodes
 
     @waiting_for("the nodes that do not respond")
-    def silent_managers(self, names: Collection[str]) -> set[str]:
+    def unreachable_managers(self, names: Collection[str]) -> set[str]:
         """Return those of these nodes that always time out while the others always respond.
 
         A refused connection or an error is a response. If the results vary, this machine's
-        connection may be at fault, so no node counts as silent. Agents cannot be probed.
+        connection may be at fault, so no node counts as unreachable. Agents cannot be probed.
         """
         urls = {name: url for name, url in self.servers.items() if name in names}
 
@@ -167,13 +167,13 @@ class Cluster(Kubernetes):
             responses = map_concurrently(lambda url: self.try_server(url, "/readyz"), urls.values())
             return {name for name, got in zip(urls, responses, strict=True) if got.has_timed_out}
 
-        silent = probe()
-        if not silent or silent == urls.keys():
+        unreachable = probe()
+        if not unreachable or unreachable == urls.keys():
             return set()
-        for _ in range(SILENT_PROBES - 1):
-            if probe() != silent:
+        for _ in range(PROBE_ATTEMPTS - 1):
+            if probe() != unreachable:
                 return set()
-        return silent
+        return unreachable
 
     def join_problems(self, names: Collection[str]) -> list[str]:
         """Return a message for each named node that has not joined the cluster or is unhealthy."""

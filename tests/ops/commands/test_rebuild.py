@@ -373,7 +373,7 @@ def test_a_dead_node_leaves_dns_whatever_blocks_the_rebuild(
         assert prod.snapshot()["state"] == state
 
 
-def test_two_silent_nodes_leave_dns_without_a_quorum(prod: FakeProduction) -> None:
+def test_two_unreachable_nodes_leave_dns_without_a_quorum(prod: FakeProduction) -> None:
     prod.crash("honeydue-1", "honeydue-2")
     prod.cluster.health["honeydue-3"] = Response(500, "[-]etcd failed")
     assert fixes(prod) == ["ops rebuild"]
@@ -384,7 +384,7 @@ def test_two_silent_nodes_leave_dns_without_a_quorum(prod: FakeProduction) -> No
     assert (prod.in_dns(), prod.events) == (["honeydue-3"], [])
 
 
-def test_a_ready_node_with_a_silent_address_leaves_dns(prod: FakeProduction) -> None:
+def test_a_ready_node_with_an_unreachable_address_leaves_dns(prod: FakeProduction) -> None:
     prod.cluster.health["honeydue-2"] = NO_RESPONSE
     prod.pulumi.during_update = lambda: None
     assert prod.ops("rebuild --yes") == 4
@@ -408,7 +408,9 @@ def test_without_a_state_an_unlabelled_server_is_neither_dead_nor_erased(
     assert (prod.in_dns(), prod.events, prod.pulumi.updates) == (NODES[1:], [], [])
 
 
-def test_a_silent_node_that_the_quorum_needs_precedes_a_lost_server(prod: FakeProduction) -> None:
+def test_an_unreachable_node_that_the_quorum_needs_precedes_a_lost_server(
+    prod: FakeProduction,
+) -> None:
     prod.lose("honeydue-1")
     prod.crash("honeydue-2")
     prod.cluster.health["honeydue-3"] = Response(500, "[-]etcd failed")
@@ -433,7 +435,7 @@ TIMEOUT, REFUSED = httpx2.ConnectTimeout("timed out"), httpx2.ConnectError("Conn
         pytest.param({"2": [TIMEOUT], "3": [None, None, TIMEOUT]}, id="a lossy connection"),
     ],
 )
-def test_a_ready_node_stays_in_dns_unless_its_silence_is_certain(
+def test_a_ready_node_stays_in_dns_unless_it_is_certainly_unreachable(
     prod: FakeProduction, errors: dict[str, list[Exception | None]]
 ) -> None:
     turns = {number: cycle(errors.get(number, [None])) for number in "123"}

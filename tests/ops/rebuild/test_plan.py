@@ -59,14 +59,14 @@ def restore() -> Plan:
 
 @strategies.composite
 def any_facts(draw: strategies.DrawFn) -> Facts:
-    fates = ["healthy"] * 5 + ["gone", "gone", "off", "not ready", "silent", "a stranger's"]
+    fates = ["healthy"] * 5 + ["gone", "gone", "off", "not ready", "unreachable", "a stranger's"]
     fate = {name: draw(strategies.sampled_from(fates)) for name in NAMES}
 
     def having(*wanted: str) -> list[str]:
         return [name for name in NAMES if fate[name] in wanted]
 
     losses = Losses(
-        having("healthy", "off", "not ready", "silent"),
+        having("healthy", "off", "not ready", "unreachable"),
         having("gone"),
         having("off"),
         majority_lost=len(set(having("gone")) & set(NODES)) > 1,
@@ -76,8 +76,10 @@ def any_facts(draw: strategies.DrawFn) -> Facts:
     survey = Survey(
         names=NAMES,
         losses=losses,
-        nodes={name: Node(name, True, fate[name] in ("healthy", "silent"), "") for name in NAMES},
-        silent=frozenset(having("silent")),
+        nodes={
+            name: Node(name, True, fate[name] in ("healthy", "unreachable"), "") for name in NAMES
+        },
+        unreachable=frozenset(having("unreachable")),
         records=[
             record(name, host, is_public=draw(strategies.booleans()))
             for name in NAMES

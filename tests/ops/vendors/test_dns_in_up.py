@@ -30,7 +30,7 @@ def test_dns_is_not_emptied_after_renames_in_the_dashboard(prod: FakeProduction)
     assert out_of_dns(prod, "honeydue-2") == set()
 
 
-def test_silence_takes_no_node_out_but_keeps_one_out_until_it_ends(prod: FakeProduction) -> None:
+def test_a_timeout_takes_no_node_out_but_keeps_one_out_until_it_ends(prod: FakeProduction) -> None:
     prod.cluster.health["honeydue-2"] = NO_RESPONSE
     assert out_of_dns(prod) == set()
     dns.note_parked(prod.stack, ["honeydue-2"])
