@@ -89,6 +89,16 @@ class Api:
             return str(response.read().decode(errors="replace"))
 
 
+@dataclass(frozen=True)
+class _Check:
+    """One check. `urgent` and `hides` apply to the Problem that reports its own failure."""
+
+    name: str
+    find: Callable[[datetime], Iterable[Problem]]
+    urgent: bool = False
+    hides: str = health.ANYTHING
+
+
 class Monitor:
     """Queries the cluster, Redis and the public URLs, and applies the rules in health/.
 
@@ -103,29 +113,28 @@ class Monitor:
     def problems(self, now: datetime) -> list[Problem]:
         """Run all checks. If one raises an error, report that as a problem and continue."""
         checks = (
-            ("nodes", self._nodes, True),
-            ("services", self._services, True),
-            ("Redis", self._redis, True),
-            ("public URLs", self._urls, True),
-            ("requests", self._requests, False),
-            ("killed pods", self._killed_pods, False),
-            ("scheduled jobs", self._jobs, False),
-            ("disks and certificates", self._disks_and_expiries, False),
+            _Check("nodes", self._nodes, urgent=True),
+            _Check("services", self._services, urgent=True),
+            _Check("Redis", self._redis, urgent=True),
+            _Check("public URLs", self._urls, urgent=True),
+            _Check("requests", self._requests),
+            # These find only warnings, so their failure must not hold the urgent alert.
+            _Check("killed pods", self._killed_pods, hides=""),
+            _Check("scheduled jobs", self._jobs, hides=""),
+            _Check("disks and certificates", self._disks_and_expiries, hides=""),
         )
 
-        def run(name: str, check: Callable[..., Iterable[Problem]], urgent: bool) -> list[Problem]:
+        def run(check: _Check) -> list[Problem]:
             problems: list[Problem] = []
             try:
-                problems.extend(check(now))
+                problems.extend(check.find(now))
             except Exception as error:
-                failure = _failed_check(name, _reason(error), urgent=urgent)
-                # A check that finds only warnings must not hold the urgent alert.
-                finds_outages = urgent or check == self._requests
-                problems.append(failure if finds_outages else failure._replace(hides=""))
+                failure = _failed_check(check.name, _reason(error))
+                problems.append(failure._replace(urgent=check.urgent, hides=check.hides))
             return problems
 
         with ThreadPoolExecutor(len(checks)) as pool:
-            return [one for found in pool.map(lambda check: run(*check), checks) for one in found]
+            return [problem for found in pool.map(run, checks) for problem in found]
 
     def _list(self, path: str) -> dict[str, Json]:
         return {item["metadata"]["name"]: item for item in json.loads(self._get(path))["items"]}
@@ -234,9 +243,9 @@ def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:
     return "".join(f"\n       {line}" for line in lines)
 
 
-def _failed_check(name: str, reason: str, *, urgent: bool = False) -> Problem:
+def _failed_check(name: str, reason: str) -> Problem:
     fix = suggest.ops("status")
-    return Problem(name, "check failed", reason, fix, urgent, hides=health.ANYTHING)
+    return Problem(name, "check failed", reason, fix, hides=health.ANYTHING)
 
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:
