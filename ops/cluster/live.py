@@ -50,6 +50,13 @@ class Live:
         except UnreachableError:
             return Live(history)
 
+    @staticmethod
+    def after_survey(stack: Stack, survey: Survey) -> Live:
+        """Like `of`, but without waiting again for a cluster that the survey could not reach."""
+        if survey.cluster_error:
+            return Live(stack.history())
+        return Live.of(stack)
+
     @property
     def drifts(self) -> Sequence[detection.Drift]:
         return self.inspection.drifts if self.inspection else ()

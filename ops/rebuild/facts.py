@@ -92,7 +92,7 @@ class Facts:
 
 def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     """Collect the facts. Raises OpsError if the settings are invalid."""
-    live = Live(stack.history()) if survey.cluster_error else Live.of(stack)
+    live = Live.after_survey(stack, survey)
     restore = None if options.from_file else intended(live.history, "rebuild")
     operation = with_skips(restore or Deploy(action="rebuild", command=options.command()))
     with stack.draft() as draft:

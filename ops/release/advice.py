@@ -87,7 +87,7 @@ def current_advice(stack: Stack) -> list[Track]:
     stack.clear_cache()
     try:
         nodes = survey.take_survey(stack)
-        live = Live(stack.history()) if nodes.cluster_error else Live.of(stack)
+        live = Live.after_survey(stack, nodes)
     except OpsError:  # The state is unreachable.
         return []
     found = list(survey.findings(stack, nodes))
