@@ -67,3 +67,13 @@ def test_the_suggested_upgrade_clears_the_warning_about_missing_patches(
     assert warnings(prod, "honeydue-2") == ["ops nodes upgrade"]
     assert prod.ops("nodes upgrade --yes") == 0
     assert warnings(prod, "honeydue-2") == []
+
+
+def test_an_evicted_pod_is_reported_with_the_kubelets_message(prod: FakeProduction) -> None:
+    message = 'Usage of EmptyDir volume "tmp" exceeds the limit'
+    worker = pod("worker-1", "honeydue-1", **{NAME: "worker"})
+    worker["metadata"]["creationTimestamp"] = ago(1)
+    worker["status"] = {"phase": "Failed", "reason": "Evicted", "message": message}
+    prod.cluster.pods.append(worker)
+    findings = health.read(prod.stack).findings
+    assert [found.cause for found in findings if found.about == "worker"] == [message]
