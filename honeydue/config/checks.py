@@ -199,9 +199,7 @@ def _expanded_texts(section: Service | PreDeploy, place: Place) -> Iterator[tupl
 
 def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]:
     known = _variable_names(settings, service)
-    named = {
-        name for text in service.environment.values() for name in service_parsing.references(text)
-    }
+    named = {name for text in service.environment.values() for name in variables.references(text)}
     for name in sorted(named - known):
         cause = f"references $({name}), which is undefined for this service and will not expand"
         fix = Advice(f"define {name} for this service, or escape the reference as $$({name})")

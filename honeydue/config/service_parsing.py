@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from graphlib import CycleError, TopologicalSorter
+from graphlib import CycleError
 from typing import Any, Final
 
 from pydantic import ValidationError
@@ -26,6 +26,7 @@ from honeydue.config.services import (
     Services,
     service_for,
 )
+from honeydue.config.variables import in_order
 
 BOOK: Final = "docs/book/06-services.md"
 RESERVED: Final = (
@@ -343,23 +344,6 @@ def address_warnings(
             elif int(url["port"] or 80) not in (80, other.port, *other.expose):
                 fix = Advice(f"write http://{other.name}, which routes to port {other.port}")
                 yield place, f"uses {url[0]}, but that service does not expose this port", fix
-
-
-def references(value: str) -> list[str]:
-    """Return the variables that a value references as `$(NAME)`. `$$` is an escaped `$`."""
-    return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
-
-
-def in_order(environment: Mapping[str, str]) -> list[str]:
-    """Return the environment variable names, each after those that its value references.
-
-    Kubernetes expands `$(NAME)` only if NAME is defined earlier in the container's `env`.
-    """
-    needs = {
-        name: [other for other in references(value) if other in environment and other != name]
-        for name, value in sorted(environment.items())
-    }
-    return list(TopologicalSorter(needs).static_order())
 
 
 def _patch(value: object, place: Place) -> Iterator[Error]:

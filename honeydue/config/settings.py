@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field, SecretStr, field_validator
 
-from honeydue.config import preset, service_parsing, services, variables, versions
+from honeydue.config import preset, services, variables, versions
 from honeydue.config.alerts import Alerts
 from honeydue.config.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
@@ -216,9 +216,7 @@ class Settings(Section):
         if any(file.secrets for file in service.files.values()):
             files.update(self.secrets)
         named = {
-            name
-            for text in service.environment.values()
-            for name in service_parsing.references(text)
+            name for text in service.environment.values() for name in variables.references(text)
         }
         return [name for name in self.secrets_of(service) if name in named or name not in files]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from graphlib import TopologicalSorter
 from typing import Final
 
 from honeydue.config import middlewares, services, validators
@@ -73,3 +74,20 @@ def missing_secrets(values: Mapping[str, object], declared: Services) -> Iterato
         for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
             yield (name,), f"is missing: service {service.name} references it", ""
         yield from middlewares.user_errors(service, values)
+
+
+def references(value: str) -> list[str]:
+    """Return the variables that a value references as `$(NAME)`. `$$` is an escaped `$`."""
+    return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
+
+
+def in_order(environment: Mapping[str, str]) -> list[str]:
+    """Return the environment variable names, each after those that its value references.
+
+    Kubernetes expands `$(NAME)` only if NAME is defined earlier in the container's `env`.
+    """
+    needs = {
+        name: [other for other in references(value) if other in environment and other != name]
+        for name, value in sorted(environment.items())
+    }
+    return list(TopologicalSorter(needs).static_order())
