@@ -24,7 +24,7 @@ from rich.table import Table
 from rich.text import Text
 
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.config.validators import Check, one_of
+from honeydue.config.models.validators import Check, one_of
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
 from honeydue.local.durations import duration

@@ -13,8 +13,8 @@ import pytest
 import typer
 import yaml
 
-from honeydue.config.messages import fields, is_secret
-from honeydue.config.settings import Settings
+from honeydue.config.loading.messages import fields, is_secret
+from honeydue.config.models.settings import Settings
 from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app

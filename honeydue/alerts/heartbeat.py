@@ -26,9 +26,10 @@ from honeydue.application.network_rules import heartbeat_policy
 from honeydue.application.redis_manifests import REDIS
 from honeydue.application.rollout import SKIP_AWAIT
 from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE, SYSTEM
-from honeydue.config import services, versions
+from honeydue.config import versions
 from honeydue.config.hashing import content_hash
-from honeydue.config.settings import Settings
+from honeydue.config.models import services
+from honeydue.config.models.settings import Settings
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.namespace import POD_SECURITY
 from honeydue.release.verification import smoke_test

@@ -16,8 +16,8 @@ from honeydue.application.rollout import Steps
 from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.clients.kubernetes.cluster import Cluster, Node
-from honeydue.config import services
-from honeydue.config.settings import Settings
+from honeydue.config.models import services
+from honeydue.config.models.settings import Settings
 from honeydue.config.versions import PYTHON_IMAGE
 from honeydue.images.images import Images
 from honeydue.k3s.releases import K3s, numbers

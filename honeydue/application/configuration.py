@@ -12,10 +12,10 @@ from pulumi_kubernetes.core import v1 as core
 from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
 from honeydue.clients.kubernetes.client import PULL_SECRET
 from honeydue.clients.registry import read_only_credentials
-from honeydue.config import services
 from honeydue.config.hashing import content_hash, keyed_hash
-from honeydue.config.services import ALL, Service
-from honeydue.config.settings import Settings
+from honeydue.config.models import services
+from honeydue.config.models.services import ALL, Service
+from honeydue.config.models.settings import Settings
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 

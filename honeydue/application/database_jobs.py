@@ -14,8 +14,8 @@ from pulumi_kubernetes.batch import v1 as batch
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
-from honeydue.config.database import DatabaseBackups
-from honeydue.config.settings import Settings
+from honeydue.config.models.database import DatabaseBackups
+from honeydue.config.models.settings import Settings
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels

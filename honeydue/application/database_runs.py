@@ -21,7 +21,7 @@ from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import container_statuses, filled, label, name_of, state_of
-from honeydue.config.settings import Settings
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.waiting import Report

@@ -15,7 +15,7 @@ from honeydue.application.rollout import Done, Steps
 from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import Route
+from honeydue.config.models.services import Route
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace

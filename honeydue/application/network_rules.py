@@ -21,10 +21,11 @@ from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE
-from honeydue.config import networks, services
+from honeydue.config import networks
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import REDIS_STANDBY, RUN, Services
-from honeydue.config.settings import Settings
+from honeydue.config.models import services
+from honeydue.config.models.services import REDIS_STANDBY, RUN, Services
+from honeydue.config.models.settings import Settings
 from honeydue.kubernetes.manifests import DATABASE
 
 Policy = networking.NetworkPolicySpecArgsDict

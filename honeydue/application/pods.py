@@ -17,9 +17,9 @@ from pydantic.alias_generators import to_snake
 
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes.client import DEFAULT_CONTAINER, NAME, PULL_SECRET
-from honeydue.config.database import CA_PATH
-from honeydue.config.services import Service
-from honeydue.config.variables import in_order
+from honeydue.config.models.database import CA_PATH
+from honeydue.config.models.services import Service
+from honeydue.config.models.variables import in_order
 from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS

@@ -8,9 +8,9 @@ from pulumi_kubernetes.policy import v1 as policy
 
 from honeydue.application.network_rules import network_policies
 from honeydue.clients.kubernetes.client import NAME
-from honeydue.config import services
-from honeydue.config.services import Services
-from honeydue.config.settings import Settings
+from honeydue.config.models import services
+from honeydue.config.models.services import Services
+from honeydue.config.models.settings import Settings
 from honeydue.kubernetes.manifests import DATABASE, metadata
 from honeydue.kubernetes.namespace import Namespace
 

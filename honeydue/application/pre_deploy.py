@@ -24,7 +24,7 @@ from honeydue.clients.kubernetes.objects import (
     metadata,
     name_of,
 )
-from honeydue.config.services import Service
+from honeydue.config.models.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
 from honeydue.errors import OpsError, ReleaseError
 from honeydue.local.waiting import Report

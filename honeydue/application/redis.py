@@ -24,8 +24,8 @@ from honeydue.application.redis_manifests import (
 )
 from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.config.hashing import content_hash
-from honeydue.config.redis import RedisSettings
-from honeydue.config.services import REDIS_COPIES, REDIS_PEERS, REDIS_STANDBY
+from honeydue.config.models.redis import RedisSettings
+from honeydue.config.models.services import REDIS_COPIES, REDIS_PEERS, REDIS_STANDBY
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 

@@ -12,8 +12,8 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients.kubernetes.client import DEFAULT_CONTAINER, HANDS_OVER, NAME, NAMESPACE
-from honeydue.config import services
-from honeydue.config.redis import RedisSettings
+from honeydue.config.models import services
+from honeydue.config.models.redis import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests

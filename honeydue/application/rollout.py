@@ -34,7 +34,7 @@ from honeydue.clients.kubernetes.objects import (
 )
 from honeydue.clients.pulumi import state
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import Service
+from honeydue.config.models.services import Service
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose, short
 from honeydue.errors import OpsError, PlatformError, ReleaseError, UnreachableError
 from honeydue.local.waiting import Report

@@ -18,10 +18,10 @@ from honeydue.application.rollout import After
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import annotation
-from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import SERVICE_URL, Middleware, Route
-from honeydue.config.settings import Settings
+from honeydue.config.models import middlewares
+from honeydue.config.models.services import SERVICE_URL, Middleware, Route
+from honeydue.config.models.settings import Settings
 from honeydue.kubernetes import middleware_validation
 from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace

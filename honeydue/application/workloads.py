@@ -18,9 +18,9 @@ from honeydue.application.pods import pod_template
 from honeydue.application.rollout import SKIP_AWAIT, SPEC_HASH, After, Steps, workload_annotations
 from honeydue.clients.kubernetes.client import NAME, TAG_ANNOTATION, name_in
 from honeydue.clients.pulumi import state
-from honeydue.config import order, services
-from honeydue.config.services import Service
-from honeydue.config.settings import Settings
+from honeydue.config.models import order, services
+from honeydue.config.models.services import Service
+from honeydue.config.models.settings import Settings
 from honeydue.config.timeouts import rollout_seconds
 from honeydue.images.images import Images
 from honeydue.kubernetes.manifests import labels, metadata, strategy
@@ -52,7 +52,7 @@ class WorkloadsArgs:
 class Workloads(pulumi.ComponentResource):
     """The services' Deployments, CronJobs and Kubernetes Services.
 
-    They roll out in the order that config/order.py computes. If a rollout fails, the later ones are
+    They roll out in the order of config/models/order.py. If a rollout fails, the later ones are
     skipped.
     """
 

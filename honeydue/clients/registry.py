@@ -19,7 +19,7 @@ from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
 from honeydue.local.waiting import waiting_for
 
 if TYPE_CHECKING:  # A build does not need the settings, which are slow to import.
-    from honeydue.config.settings import Settings
+    from honeydue.config.models.settings import Settings
 
 TIMEOUT_SECONDS: Final = 10
 _DOCKER_HUB: Final = "https://index.docker.io/v1/"  # its key in Docker's config file

@@ -19,7 +19,7 @@ from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import when_unknown
 from honeydue.config import stacks
-from honeydue.config.dns import DnsSettings
+from honeydue.config.models.dns import DnsSettings
 from honeydue.errors import OpsError
 
 

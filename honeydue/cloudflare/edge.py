@@ -13,8 +13,8 @@ from honeydue.cloudflare.credentials import refuse_other_credentials
 from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
-from honeydue.config.cluster import OperatorNetwork
-from honeydue.config.dns import DnsSettings
+from honeydue.config.models.cluster import OperatorNetwork
+from honeydue.config.models.dns import DnsSettings
 from honeydue.config.operation import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 

@@ -10,8 +10,8 @@ import pulumi
 import pulumi_cloudflare as cloudflare
 
 from honeydue.cloudflare import check_zone
-from honeydue.config.cluster import OperatorNetwork
-from honeydue.config.dns import DnsSettings
+from honeydue.config.models.cluster import OperatorNetwork
+from honeydue.config.models.dns import DnsSettings
 
 Rule = cloudflare.ZeroTrustAccessApplicationPolicyIncludeArgsDict
 

@@ -11,7 +11,7 @@ import pulumi_cloudflare as cloudflare
 import pulumi_tls as tls
 
 from honeydue.cloudflare import check_zone
-from honeydue.config.dns import DnsSettings
+from honeydue.config.models.dns import DnsSettings
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the maximum for Cloudflare's Origin CA
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.config.base import as_text
+from honeydue.config.models.base import as_text
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"

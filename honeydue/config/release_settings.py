@@ -19,7 +19,7 @@ from honeydue.config.changes import (
     applied,
     value,
 )
-from honeydue.config.database import PARTS
+from honeydue.config.models.database import PARTS
 
 OF_A_RELEASE: Final = (
     PRESET,

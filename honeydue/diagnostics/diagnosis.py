@@ -36,7 +36,7 @@ from honeydue.clients.kubernetes.objects import (
     status_of,
 )
 from honeydue.config.changes import Change
-from honeydue.config.services import REDIS_STANDBY, RUN
+from honeydue.config.models.services import REDIS_STANDBY, RUN
 from honeydue.local.durations import duration
 
 _USUAL_START: Final = 60  # seconds

@@ -12,7 +12,7 @@ from lightkube.resources.core_v1 import Pod
 from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM, TRAEFIK_PODS, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import is_true, name_of
-from honeydue.config.services import Services, service_for
+from honeydue.config.models.services import Services, service_for
 from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.health.requests import Request

@@ -14,7 +14,7 @@ from ipaddress import IPv6Address
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,7 +19,7 @@ from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import is_known
-from honeydue.config.cluster import ClusterSettings, NodeSettings
+from honeydue.config.models.cluster import ClusterSettings, NodeSettings
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.errors import FIX, NodeError, OpsError
 from honeydue.hetzner import outage, stock

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.cluster import Operator
+from honeydue.config.models.cluster import Operator
 from honeydue.hetzner.firewall_rules import inbound
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from honeydue.config.cluster import API_PORT, Operator
+from honeydue.config.models.cluster import API_PORT, Operator
 
 ANYWHERE = ("0.0.0.0/0", "::/0")
 

@@ -17,7 +17,7 @@ from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import peek
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NodeError, OpsError

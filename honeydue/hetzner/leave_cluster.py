@@ -20,7 +20,7 @@ from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.pulumi.internals import peek
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 from honeydue.errors import NodeError
 
 

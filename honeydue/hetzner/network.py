@@ -9,7 +9,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from honeydue.config import networks
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -14,7 +14,7 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.pulumi import state
 from honeydue.clients.registry import Credentials
-from honeydue.config.cluster import ClusterSettings, Operator
+from honeydue.config.models.cluster import ClusterSettings, Operator
 from honeydue.config.operation import is_rollback
 from honeydue.hetzner import check_plan, join_cluster, outage
 from honeydue.hetzner.addresses import NodeAddress

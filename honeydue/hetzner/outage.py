@@ -15,9 +15,9 @@ from honeydue import health, suggest
 from honeydue.clients.cloudflare import Cloudflare, is_parked, node_of_record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi import state
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import is_rebuild, is_rollback
-from honeydue.config.settings import Settings
 from honeydue.errors import NodeError, OpsError
 
 NODES: Final = "honeydue:hetzner:Nodes"

@@ -11,7 +11,7 @@ import pulumi_hcloud as hcloud
 
 from honeydue.clients.registry import Credentials
 from honeydue.config import versions
-from honeydue.config.cluster import ClusterSettings, NodeSettings
+from honeydue.config.models.cluster import ClusterSettings, NodeSettings
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.network import Network
 from honeydue.k3s import cloud_init

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from hcloud.server_types import ServerType
 
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.config.cluster import ZONES
+from honeydue.config.models.cluster import ZONES
 
 CORES: Final = 4
 MEMORY_GB: Final = 8

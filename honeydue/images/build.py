@@ -39,7 +39,7 @@ from honeydue.clients.registry import (
     InsecureLoginError,
     RegistryError,
 )
-from honeydue.config.base import INHERITED
+from honeydue.config.models.base import INHERITED
 from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import FIX, OpsError

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.config.base import INHERITED
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
-from honeydue.config.services import Service
+from honeydue.config.models.base import INHERITED
+from honeydue.config.models.services import Service
 from honeydue.errors import OpsError
 from honeydue.local.git import fetch_command
 from honeydue.local.processes import run

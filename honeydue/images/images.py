@@ -25,11 +25,11 @@ import pulumi_command as command
 
 from honeydue.clients.pulumi.internals import peek
 from honeydue.clients.registry import read_only_credentials
-from honeydue.config import preset
 from honeydue.config.hashing import content_hash
-from honeydue.config.images import Digests
-from honeydue.config.services import Build
-from honeydue.config.settings import Settings
+from honeydue.config.models import preset
+from honeydue.config.models.images import Digests
+from honeydue.config.models.services import Build
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.images import build
 

@@ -12,7 +12,7 @@ import pulumi
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.pulumi.internals import is_known
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 from honeydue.errors import UnreachableError
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.kubeconfig import kubeconfig

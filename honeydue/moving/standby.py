@@ -17,9 +17,9 @@ from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.client import Kubernetes, Manifest, name_in
 from honeydue.clients.pulumi import state
+from honeydue.config.models.services import Service, Services
+from honeydue.config.models.settings import Move, Settings
 from honeydue.config.operation import is_rollback
-from honeydue.config.services import Service, Services
-from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.moving.records import parked, serving_cluster, side_of
 from honeydue.release.run.standby import Standby

@@ -24,7 +24,7 @@ from honeydue.clients.kubernetes.objects import (
     name_of,
     state_of,
 )
-from honeydue.config.services import PRE_DEPLOY
+from honeydue.config.models.services import PRE_DEPLOY
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health.requests import client_address
 from honeydue.local.threads import map_concurrently

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.config.services import Services
+from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import Expected, unmodified

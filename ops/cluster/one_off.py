@@ -34,7 +34,7 @@ from honeydue.clients.kubernetes.objects import (
     status_of,
     uid_of,
 )
-from honeydue.config.services import RUN
+from honeydue.config.models.services import RUN
 from honeydue.diagnostics.diagnosis import diagnose_pod, is_one_off, short
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.processes import require

@@ -19,9 +19,9 @@ from honeydue import suggest
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
 from honeydue.config.changes import DIRECT_HOST
-from honeydue.config.database import PARTS
-from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
-from honeydue.config.services import has_redis
+from honeydue.config.models.database import PARTS
+from honeydue.config.models.redis import AFTER_A_DATABASE_SWITCH
+from honeydue.config.models.services import has_redis
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security

@@ -19,7 +19,7 @@ import typer
 
 from honeydue.config import stacks
 from honeydue.config.changes import ALERTS, BACKUPS
-from honeydue.config.cluster import ZONES
+from honeydue.config.models.cluster import ZONES
 from ops.cluster import old_cluster
 from ops.options import StackOption
 from ops.pulumi import passphrase

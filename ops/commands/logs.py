@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 import typer
 
-from honeydue.config.services import REDIS, REDIS_STANDBY
+from honeydue.config.models.services import REDIS, REDIS_STANDBY
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.log_reader import TRAEFIK, Entry, Reader

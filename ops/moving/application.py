@@ -12,8 +12,8 @@ from typing import Final
 from urllib.parse import unquote
 
 from honeydue.clients.kubernetes.client import NAMESPACE
-from honeydue.config.service_parsing import RESERVED
-from honeydue.config.services import REDIS
+from honeydue.config.loading.service_parsing import RESERVED
+from honeydue.config.models.services import REDIS
 from honeydue.errors import OpsError
 from honeydue.local.threads import map_concurrently
 from ops.moving import routes, workloads

@@ -19,9 +19,9 @@ import httpx
 from honeydue import suggest
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes.client import APPLY, NAMESPACE
-from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
-from honeydue.config.settings import Settings
+from honeydue.config.models import middlewares, services
+from honeydue.config.models.settings import Settings
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.local.waiting import wait_until

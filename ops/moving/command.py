@@ -19,7 +19,7 @@ import typer
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.config.settings import Move, Settings
+from honeydue.config.models.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError

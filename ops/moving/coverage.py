@@ -16,10 +16,10 @@ from pydantic.alias_generators import to_snake
 from honeydue.application.pods import PodConfiguration, pod_spec
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.registry import read_only_credentials
-from honeydue.config import middlewares, services
-from honeydue.config.services import Service
-from honeydue.config.settings import Settings
-from honeydue.config.variables import OF_REDIS
+from honeydue.config.models import middlewares, services
+from honeydue.config.models.services import Service
+from honeydue.config.models.settings import Settings
+from honeydue.config.models.variables import OF_REDIS
 from ops.moving import routes, workloads
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.json_cluster import Object, dig, name_of

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from honeydue.config.settings import HTTPS
+from honeydue.config.models.settings import HTTPS
 
 _SCHEMES: Final = {
     **{"postgres": 5432, "postgresql": 5432, "mysql": 3306, "mongodb": 27017, "http": 80},

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from honeydue.config.base import INHERITED
+from honeydue.config.models.base import INHERITED
 from honeydue.local.processes import run
 from ops.moving.application import OldApplication
 from ops.moving.json_cluster import dig

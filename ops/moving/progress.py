@@ -8,7 +8,7 @@ from typing import Final
 from pydantic import ValidationError
 
 from honeydue.clients.kubernetes.client import APPLY, Kubernetes
-from honeydue.config.settings import Move
+from honeydue.config.models.settings import Move
 from honeydue.moving import standby
 from ops.moving.json_cluster import Cluster, path
 from ops.pulumi.stack import Stack

@@ -8,9 +8,9 @@ from itertools import count
 from typing import Any
 
 from honeydue.config.changes import ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
-from honeydue.config.redis import RedisSettings
-from honeydue.config.services import pre_deploy_jobs
-from honeydue.config.settings import Settings
+from honeydue.config.models.redis import RedisSettings
+from honeydue.config.models.services import pre_deploy_jobs
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import routes

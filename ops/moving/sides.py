@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from honeydue.clients.kubernetes.client import NAMESPACE
-from honeydue.config import services
-from honeydue.config.services import REDIS, Service, Services
-from honeydue.config.settings import Move
+from honeydue.config.models import services
+from honeydue.config.models.services import REDIS, Service, Services
+from honeydue.config.models.settings import Move
 from honeydue.errors import OpsError
 from honeydue.local.waiting import wait_until
 from honeydue.moving import records, standby

@@ -13,13 +13,14 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from honeydue.config import preset, stacks, variables
+from honeydue.config import stacks
 from honeydue.config.changes import SERVICES, Config
-from honeydue.config.parsing import read_services
-from honeydue.config.preset import SECRETS
-from honeydue.config.services import ALL, REDIS, Build, ServiceConfig
-from honeydue.config.validators import VARIABLE
-from honeydue.config.variables import OF_REDIS, PUBLIC
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models import preset, variables
+from honeydue.config.models.preset import SECRETS
+from honeydue.config.models.services import ALL, REDIS, Build, ServiceConfig
+from honeydue.config.models.validators import VARIABLE
+from honeydue.config.models.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
 from ops.moving.egress import named_ports
 from ops.moving.images import ImageSources

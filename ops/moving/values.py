@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.config import validators
-from honeydue.config.preset import ENVIRONMENT
-from honeydue.config.variables import PUBLIC
+from honeydue.config.models import validators
+from honeydue.config.models.preset import ENVIRONMENT
+from honeydue.config.models.variables import PUBLIC
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.workloads import Value, Workload, expand
 

@@ -10,15 +10,16 @@ from pydantic import ValidationError
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
-from honeydue.config import preset, stacks, versions
+from honeydue.config import stacks, versions
 from honeydue.config.changes import INHERITED_VALUES, value
-from honeydue.config.cluster import ClusterSettings
-from honeydue.config.database import DatabaseBackups
-from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse, read_services
-from honeydue.config.redis import RedisSettings
-from honeydue.config.services import Services
-from honeydue.config.settings import Settings
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse, read_services
+from honeydue.config.models import preset
+from honeydue.config.models.cluster import ClusterSettings
+from honeydue.config.models.database import DatabaseBackups
+from honeydue.config.models.redis import RedisSettings
+from honeydue.config.models.services import Services
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import K3s
 from ops.pulumi.settings_file import SettingsFile

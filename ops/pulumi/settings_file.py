@@ -22,7 +22,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarStri
 
 from honeydue.config import stacks
 from honeydue.config.changes import ENCRYPTED, IMAGES, INHERITED_VALUES, RELEASE, Change, value
-from honeydue.config.parsing import decoded
+from honeydue.config.loading.parsing import decoded
 from honeydue.errors import OpsError
 from ops.pulumi.cli import Cli
 

@@ -23,8 +23,8 @@ from typing import Any, Final
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi.state import ROOT
-from honeydue.config.parsing import read_services
-from honeydue.config.services import Services
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models.services import Services
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 from honeydue.hetzner import stock
 from honeydue.hetzner.stock import Placement
 from honeydue.release.planning.advice import NEXT_LINE

@@ -11,8 +11,8 @@ from hcloud.server_types import ServerType
 
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.changes import IMAGES
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, with_skips
-from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.check_plan import Project, refuse_changed
 from honeydue.k3s.releases import K3s

@@ -13,9 +13,9 @@ from pathlib import Path
 from honeydue import suggest
 from honeydue.clients import registry
 from honeydue.config import versions
-from honeydue.config.images import Digests
-from honeydue.config.services import prebuilt_images
-from honeydue.config.settings import Settings
+from honeydue.config.models.images import Digests
+from honeydue.config.models.services import prebuilt_images
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
 from honeydue.images.images import build_groups, credentials, request

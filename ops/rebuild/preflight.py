@@ -9,7 +9,7 @@ from typing import Final
 
 from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE
-from honeydue.config.cluster import SERVER_TYPES, ZONES
+from honeydue.config.models.cluster import SERVER_TYPES, ZONES
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner import stock
 from honeydue.hetzner.stock import Placement

@@ -9,8 +9,8 @@ from dataclasses import replace
 from textwrap import indent
 
 from honeydue import suggest
+from honeydue.config.models.validators import one_of
 from honeydue.config.operation import NO_BACKUP, NO_MIGRATION, Deploy, Operation, is_set
-from honeydue.config.validators import one_of
 from honeydue.errors import OpsError
 from honeydue.release.planning.summary import render
 from ops.cluster.live import Live

@@ -19,8 +19,8 @@ from honeydue.clients.cloudflare import Record
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.changes import IMAGES
-from honeydue.config.cluster import ClusterSettings
-from honeydue.config.settings import Settings
+from honeydue.config.models.cluster import ClusterSettings
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health import Death
 from honeydue.hetzner import outage

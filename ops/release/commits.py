@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from honeydue import suggest
-from honeydue.config import services
 from honeydue.config.changes import SERVICES, value
+from honeydue.config.models import services
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout

@@ -16,11 +16,11 @@ from honeydue.clients import registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.config import services, validators
-from honeydue.config.cluster import HcloudToken
-from honeydue.config.dns import CloudflareToken
-from honeydue.config.preset import Variable
-from honeydue.config.validators import Check
+from honeydue.config.models import services, validators
+from honeydue.config.models.cluster import HcloudToken
+from honeydue.config.models.dns import CloudflareToken
+from honeydue.config.models.preset import Variable
+from honeydue.config.models.validators import Check
 from honeydue.errors import RefusedError, UnreachableError
 from honeydue.local import processes
 from ops.pulumi.stack import Stack

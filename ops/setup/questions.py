@@ -7,14 +7,16 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from honeydue.config import messages, services, settings, stacks, validators
-from honeydue.config.alerts import is_configured
+from honeydue.config import stacks
 from honeydue.config.changes import BACKUPS, PRESET, RELEASE, SERVICES, value
-from honeydue.config.cluster import ClusterName
-from honeydue.config.images import Namespace, UserName
-from honeydue.config.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
-from honeydue.config.validators import filled_in
-from honeydue.config.variables import OF_REDIS, fingerprint
+from honeydue.config.loading import messages
+from honeydue.config.models import services, settings, validators
+from honeydue.config.models.alerts import is_configured
+from honeydue.config.models.cluster import ClusterName
+from honeydue.config.models.images import Namespace, UserName
+from honeydue.config.models.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
+from honeydue.config.models.validators import filled_in
+from honeydue.config.models.variables import OF_REDIS, fingerprint
 from honeydue.images.checkout import Checkout
 from ops.pulumi.settings import K3S, READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack

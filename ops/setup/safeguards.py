@@ -9,10 +9,10 @@ from functools import partial
 from typing import Final
 
 from honeydue.alerts.monitor import ping
-from honeydue.config.alerts import PingUrl, is_configured
 from honeydue.config.changes import ALERTS, BACKUPS, SERVICES, value
-from honeydue.config.services import service_for
-from honeydue.config.validators import one_of
+from honeydue.config.models.alerts import PingUrl, is_configured
+from honeydue.config.models.services import service_for
+from honeydue.config.models.validators import one_of
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.stack import Stack
 from ops.setup import answers

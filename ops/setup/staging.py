@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.config import preset, services, stacks
-from honeydue.config.base import INHERITED
+from honeydue.config import stacks
 from honeydue.config.changes import ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, Config, value
-from honeydue.config.parsing import read_services
-from honeydue.config.services import Services
-from honeydue.config.validators import filled_in, matching
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models import preset, services
+from honeydue.config.models.base import INHERITED
+from honeydue.config.models.services import Services
+from honeydue.config.models.validators import filled_in, matching
 from honeydue.errors import OpsError
 from honeydue.k3s import go_yaml
 from ops.pulumi.settings import K3S, READING_TOKEN, WRITING_TOKEN

@@ -16,8 +16,8 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.client import HEARTBEAT
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import created, is_terminating, name_of, namespace_of
-from honeydue.config.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.config.changes import ALERTS, value
+from honeydue.config.models.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.local.durations import ago
 from ops.status.snapshot import Snapshot

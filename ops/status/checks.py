@@ -26,7 +26,9 @@ from honeydue.clients.kubernetes.objects import (
     name_of,
     status_of,
 )
-from honeydue.config import changes, messages, parsing, settings
+from honeydue.config import changes
+from honeydue.config.loading import messages, parsing
+from honeydue.config.models import settings
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off

@@ -18,7 +18,7 @@ from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import annotation, filled, in_app_namespace, name_of
 from honeydue.config import stacks
 from honeydue.config.changes import value
-from honeydue.config.services import REDIS, REDIS_STANDBY
+from honeydue.config.models.services import REDIS, REDIS_STANDBY
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind
 from honeydue.errors import OpsError

@@ -14,7 +14,7 @@ from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import filled, name_of
-from honeydue.config.services import Services
+from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Finding, Objects
 from honeydue.local.durations import ago
 

@@ -19,7 +19,7 @@ from honeydue.clients.kubernetes.client import ALL_NAMESPACES
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.kubernetes.lock import Operation, current
 from honeydue.clients.kubernetes.objects import in_app_namespace
-from honeydue.config.services import Services
+from honeydue.config.models.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.errors import OpsError

@@ -16,7 +16,7 @@ from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.changes import value
-from honeydue.config.cluster import API_PORT
+from honeydue.config.models.cluster import API_PORT
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner.firewall_rules import inbound
 from honeydue.local.waiting import waiting_for

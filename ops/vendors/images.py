@@ -13,9 +13,9 @@ from lightkube.resources.batch_v1 import CronJob
 from honeydue.clients.kubernetes.client import path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.registry import RegistryError, read_only_credentials
-from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.settings import Settings
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import UnreachableError
 from honeydue.local.threads import map_concurrently

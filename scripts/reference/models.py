@@ -13,9 +13,9 @@ from typing import Annotated, Any, Final, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from honeydue.config.base import Section
-from honeydue.config.services import Middleware, Service, ServiceConfig
-from honeydue.config.settings import Settings
+from honeydue.config.models.base import Section
+from honeydue.config.models.services import Middleware, Service, ServiceConfig
+from honeydue.config.models.settings import Settings
 
 UNIONS: Final = (Union, UnionType)
 

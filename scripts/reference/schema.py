@@ -12,11 +12,12 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 from pydantic import BeforeValidator, SecretStr
 
-from honeydue.config import preset, release_settings
-from honeydue.config.base import MAY_BE_OFF, Matches
+from honeydue.config import release_settings
 from honeydue.config.changes import ENVIRONMENT, SECRETS
-from honeydue.config.services import Middleware, MountedFile, PreDeploy, Text, Words
-from honeydue.config.settings import Settings
+from honeydue.config.models import preset
+from honeydue.config.models.base import MAY_BE_OFF, Matches
+from honeydue.config.models.services import Middleware, MountedFile, PreDeploy, Text, Words
+from honeydue.config.models.settings import Settings
 from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 
 Schema = dict[str, Any]

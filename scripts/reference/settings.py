@@ -7,10 +7,10 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 from pydantic import SecretStr
 
-from honeydue.config import preset
-from honeydue.config.base import MAY_BE_OFF, as_text
-from honeydue.config.services import MountedFile, PreDeploy
-from honeydue.config.settings import Settings
+from honeydue.config.models import preset
+from honeydue.config.models.base import MAY_BE_OFF, as_text
+from honeydue.config.models.services import MountedFile, PreDeploy
+from honeydue.config.models.settings import Settings
 from scripts.reference.markdown import page, table
 from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 

@@ -14,8 +14,9 @@ from dns import message, rcode, resolver, rrset
 from werkzeug.wrappers import Response
 
 from honeydue.clients import name_servers, registry
-from honeydue.config import overrides, services
-from honeydue.config.database import CA_PATH
+from honeydue.config import overrides
+from honeydue.config.models import services
+from honeydue.config.models.database import CA_PATH
 from honeydue.config.overrides import OVERRIDES
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError

@@ -11,7 +11,7 @@ import yaml
 from jsonschema import Draft7Validator
 
 from honeydue.config import stacks
-from honeydue.config.parsing import encryption_errors
+from honeydue.config.loading.parsing import encryption_errors
 from rehearsal.home import REPOSITORY
 from scripts.reference.__main__ import DIRECTORY, FILES
 from tests.support import sample

@@ -13,9 +13,9 @@ from typing import Any, Final, Literal
 
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import Config
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, RestoreAction
-from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import History, Origin
 from honeydue.release.history.release import Release

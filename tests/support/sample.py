@@ -15,9 +15,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from honeydue.config.messages import Problem, SettingsError
-from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
+from honeydue.config.loading.messages import Problem, SettingsError
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.settings import Settings
 from rehearsal.home import REPOSITORY
 
 # A dummy key, whose private number is 32 bytes of 0x11.

@@ -26,8 +26,8 @@ from honeydue.clients.kubernetes.cluster import Node
 from honeydue.clients.registry import Credentials
 from honeydue.config import changes
 from honeydue.config.changes import Config
-from honeydue.config.images import Digests
-from honeydue.config.settings import Settings
+from honeydue.config.models.images import Digests
+from honeydue.config.models.settings import Settings
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout

@@ -17,7 +17,7 @@ from honeydue.clients.kubernetes.objects import (
     status_of,
     uid_of,
 )
-from honeydue.config.services import PRE_DEPLOY
+from honeydue.config.models.services import PRE_DEPLOY
 from honeydue.local.waiting import wait_until
 
 

@@ -17,8 +17,8 @@ from pydantic import ConfigDict, Field
 
 from honeydue.config import release_settings
 from honeydue.config.changes import Change
-from honeydue.config.images import Digests
-from honeydue.config.settings import Settings
+from honeydue.config.models.images import Digests
+from honeydue.config.models.settings import Settings
 from honeydue.errors import Cause
 from honeydue.health.requests import Counts
 from honeydue.release.history.release import Release, Stored

@@ -10,12 +10,13 @@ from pydantic.alias_generators import to_camel
 
 from honeydue.application.pods import PodConfiguration, pod_template, text_files
 from honeydue.application.redis_manifests import redis_deployment, redis_files
-from honeydue.config import changes, middlewares, release_settings, services
-from honeydue.config.database import Connection
+from honeydue.config import changes, release_settings
 from honeydue.config.hashing import content_hash
-from honeydue.config.images import Digests
-from honeydue.config.services import REDIS, Service
-from honeydue.config.settings import Settings
+from honeydue.config.models import middlewares, services
+from honeydue.config.models.database import Connection
+from honeydue.config.models.images import Digests
+from honeydue.config.models.services import REDIS, Service
+from honeydue.config.models.settings import Settings
 
 _NOT_IN_A_POD: Final = {
     *("build", "image", "image_service", "extends", "pre_deploy", "schedule", "smoke_test"),

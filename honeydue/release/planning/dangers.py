@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple
 
 from honeydue import suggest
 from honeydue.config import changes, release_settings
-from honeydue.config.alerts import is_configured
-from honeydue.config.base import as_text
 from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
+from honeydue.config.models.alerts import is_configured
+from honeydue.config.models.base import as_text
 from honeydue.release.history.history import History, Origin, Revision
 from honeydue.release.history.release import Release, longest_prefix
 from honeydue.release.planning.advice import Step

@@ -21,11 +21,11 @@ from typing import Final, NamedTuple
 
 from honeydue import suggest
 from honeydue.config import changes
-from honeydue.config.base import INHERITED
 from honeydue.config.changes import SERVICES, Change, Config
-from honeydue.config.messages import SettingsError
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse, read_services
+from honeydue.config.models.base import INHERITED
 from honeydue.config.operation import Restore, RestoreAction
-from honeydue.config.parsing import parse, read_services
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import WORKLOADS, Drift

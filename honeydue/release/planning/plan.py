@@ -7,13 +7,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from honeydue.config import changes, release_settings, services
-from honeydue.config.images import Digests
-from honeydue.config.messages import SettingsError
+from honeydue.config import changes, release_settings
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse, read_services
+from honeydue.config.models import services
+from honeydue.config.models.images import Digests
+from honeydue.config.models.services import Service, Services
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation, Restore
-from honeydue.config.parsing import parse, read_services
-from honeydue.config.services import Service, Services
-from honeydue.config.settings import Settings
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import History, Origin, Revision

@@ -9,9 +9,9 @@ from typing import Any
 from honeydue import suggest
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
-from honeydue.config.messages import SettingsError
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
 from honeydue.config.operation import Restore, RestoreAction
-from honeydue.config.parsing import parse
 from honeydue.errors import OpsError
 from honeydue.release.history.history import KEPT, History, Revision
 from honeydue.release.history.release import Release

@@ -8,11 +8,13 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
-from honeydue.config import changes, messages, order, preset, services
+from honeydue.config import changes
 from honeydue.config.changes import RELEASE
-from honeydue.config.parsing import parse
-from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
-from honeydue.config.settings import Settings
+from honeydue.config.loading import messages
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models import order, preset, services
+from honeydue.config.models.redis import AFTER_A_DATABASE_SWITCH
+from honeydue.config.models.settings import Settings
 from honeydue.release.history.history import Revision
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import later_schema_changes

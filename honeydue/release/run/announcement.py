@@ -7,7 +7,8 @@ from pathlib import Path
 import pulumi
 
 from honeydue import suggest
-from honeydue.config import alerts, operation, services
+from honeydue.config import operation
+from honeydue.config.models import alerts, services
 from honeydue.images.checkout import Checkout
 from honeydue.release.drift import detection
 from honeydue.release.planning.dangers import dangers

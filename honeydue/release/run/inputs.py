@@ -13,11 +13,12 @@ import yaml
 from honeydue import suggest
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
-from honeydue.config import checks, operation, overrides, parsing, stacks
-from honeydue.config.base import INHERITED
-from honeydue.config.messages import SettingsError, explain, fields
+from honeydue.config import operation, overrides, stacks
+from honeydue.config.loading import checks, parsing
+from honeydue.config.loading.messages import SettingsError, explain, fields
+from honeydue.config.models.base import INHERITED
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Restore
-from honeydue.config.settings import Settings
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history import store

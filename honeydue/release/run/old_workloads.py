@@ -32,9 +32,9 @@ from honeydue.clients.kubernetes.objects import (
     status_of,
     uid_of,
 )
-from honeydue.config import order
-from honeydue.config.service_parsing import RESERVED
-from honeydue.config.services import RUN, Service, Services
+from honeydue.config.loading.service_parsing import RESERVED
+from honeydue.config.models import order
+from honeydue.config.models.services import RUN, Service, Services
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until
 

@@ -25,7 +25,7 @@ from honeydue.clients.registry import (
     UnsupportedError,
     read_only_credentials,
 )
-from honeydue.config.settings import Settings
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.local.threads import map_concurrently
 from honeydue.release.history.history import KEPT, History

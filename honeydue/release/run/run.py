@@ -30,8 +30,9 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import value_of
-from honeydue.config import middlewares, operation, release_settings
-from honeydue.config.services import Service
+from honeydue.config import operation, release_settings
+from honeydue.config.models import middlewares
+from honeydue.config.models.services import Service
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.local.waiting import Report
 from honeydue.release.drift import detection, revert

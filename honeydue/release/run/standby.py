@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from honeydue.config.settings import Settings
+from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import Expected, unmodified
 

@@ -17,7 +17,7 @@ from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import CLIENT_NAME, JSON_PATCH, NAME, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
-from honeydue.config.services import Service
+from honeydue.config.models.services import Service
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import PlatformError, UnreachableError

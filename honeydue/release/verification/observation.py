@@ -30,7 +30,7 @@ from honeydue.clients.kubernetes.objects import (
     label,
     uid_of,
 )
-from honeydue.config.services import REDIS
+from honeydue.config.models.services import REDIS
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import is_in_canary
 from honeydue.diagnostics.urls import logged_path

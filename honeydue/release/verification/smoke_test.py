@@ -8,9 +8,9 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from honeydue import health
-from honeydue.config import middlewares, services
-from honeydue.config.middlewares import PASSWORDS
-from honeydue.config.services import Middleware, Route, Service, Services
+from honeydue.config.models import middlewares, services
+from honeydue.config.models.middlewares import PASSWORDS
+from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlCheck, UrlResult
 from honeydue.errors import PlatformError, ReleaseError

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files
-from honeydue.config.redis import RedisSettings
+from honeydue.config.models.redis import RedisSettings
 from honeydue.config.timeouts import UPLOAD_SECONDS
 from tests.support import sample
 from tests.support.declared import declared, pod, selects, workloads

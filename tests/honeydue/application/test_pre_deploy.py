@@ -13,7 +13,7 @@ from honeydue.application import job_runs, pre_deploy
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.client import NAME, Manifest
-from honeydue.config import services
+from honeydue.config.models import services
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS, ROLLOUT_SECONDS
 from honeydue.errors import OpsError, ReleaseError
 from honeydue.local.waiting import no_report

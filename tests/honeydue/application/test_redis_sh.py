@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from honeydue.application.redis_manifests import SCRIPT, redis_files
-from honeydue.config.redis import RedisSettings
+from honeydue.config.models.redis import RedisSettings
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries, cache
 from rehearsal.tools.system import dying_with_parent

@@ -15,8 +15,9 @@ from hypothesis import Phase, example, given
 from hypothesis import strategies as st
 
 from honeydue.application.workloads import service_ports
-from honeydue.config import order, service_parsing, services
-from honeydue.config.services import PRE_DEPLOY
+from honeydue.config.loading import service_parsing
+from honeydue.config.models import order, services
+from honeydue.config.models.services import PRE_DEPLOY
 from tests.support import sample, sampling
 from tests.support.network_policies import APPLE, FLANNEL, POLICY, is_open
 from tests.support.program import rerun

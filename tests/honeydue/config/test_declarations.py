@@ -7,7 +7,7 @@ from urllib.parse import unquote, urlsplit
 
 import pytest
 
-from honeydue.config import checks
+from honeydue.config.loading import checks
 from tests.support import sample
 from tests.support.sample import GONE, both, config, env, with_service
 

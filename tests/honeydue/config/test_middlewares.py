@@ -10,8 +10,8 @@ from typing import Any, Final
 import pytest
 
 from honeydue.application.traefik_middlewares import options_of
-from honeydue.config import middlewares
-from honeydue.config.services import Middleware
+from honeydue.config.models import middlewares
+from honeydue.config.models.services import Middleware
 from honeydue.release.verification import smoke_test
 from tests.support.sample import config, problems, settings, with_service
 

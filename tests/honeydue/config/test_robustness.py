@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse
-from honeydue.config.preset import ENVIRONMENT
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.preset import ENVIRONMENT
 from tests.support.sample import CONFIG, Change, config, env, settings
 
 SECRET: Final = "canary-Zq81LkW0"

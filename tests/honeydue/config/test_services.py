@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config.checks import warnings
-from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse
+from honeydue.config.loading.checks import warnings
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
 from honeydue.release.verification.smoke_test import checks
 from tests.support.sample import (
     CONFIG,

@@ -14,9 +14,9 @@ import yaml
 from pulumi.runtime import config as pulumi_config
 from pulumi.runtime import settings as pulumi_settings
 
-from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.settings import Settings
 from honeydue.release.run.inputs import load_settings
 from rehearsal.home import REPOSITORY
 from tests.support.sample import (

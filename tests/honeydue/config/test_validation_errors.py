@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config.variables import fingerprint
+from honeydue.config.models.variables import fingerprint
 from tests.support.sample import (
     APNS_KEY,
     GONE,

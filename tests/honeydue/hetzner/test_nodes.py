@@ -14,7 +14,7 @@ import pytest
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.hetzner import Hetzner, is_protected
-from honeydue.config.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings
 from honeydue.config.operation import OPERATION
 from honeydue.errors import NodeError
 from honeydue.hetzner import join_cluster, outage

@@ -20,7 +20,7 @@ from lightkube.resources.batch_v1 import Job
 from werkzeug.wrappers import Response
 
 from honeydue.application.database_jobs import restic_variables
-from honeydue.config.database import DatabaseBackups
+from honeydue.config.models.database import DatabaseBackups
 from honeydue.errors import OpsError
 from ops.commands import database
 from ops.vendors import backups

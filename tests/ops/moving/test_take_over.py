@@ -13,9 +13,9 @@ import pytest
 import yaml
 
 from honeydue.clients.kubernetes.client import Kubernetes
-from honeydue.config.parsing import parse
-from honeydue.config.settings import Settings
-from honeydue.config.variables import fingerprint
+from honeydue.config.loading.parsing import parse
+from honeydue.config.models.settings import Settings
+from honeydue.config.models.variables import fingerprint
 from honeydue.local.waiting import wait_until
 from ops.moving import images
 from ops.moving.application import OldApplication

@@ -14,8 +14,8 @@ from unittest import mock
 import pytest
 
 from honeydue.config import changes
-from honeydue.config.preset import Variable
-from honeydue.config.validators import filled_in
+from honeydue.config.models.preset import Variable
+from honeydue.config.models.validators import filled_in
 from honeydue.errors import OpsError
 from honeydue.local import processes
 from honeydue.local.local_files import save_file

@@ -7,9 +7,10 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import messages, operation, release_settings
+from honeydue.config import operation, release_settings
+from honeydue.config.loading import messages
+from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy
-from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift

@@ -18,7 +18,7 @@ from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, label
-from honeydue.config import service_parsing
+from honeydue.config.loading import service_parsing
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels

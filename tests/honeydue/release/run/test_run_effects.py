@@ -26,7 +26,8 @@ from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.client import FIELD_OWNER, NAME, NAMESPACE, Manifest
 from honeydue.clients.pulumi import state
-from honeydue.config import operation, services
+from honeydue.config import operation
+from honeydue.config.models import services
 from honeydue.config.operation import Deploy, Restore
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels

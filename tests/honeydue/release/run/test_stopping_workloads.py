@@ -14,8 +14,8 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAMESPACE, Manifest
-from honeydue.config import service_parsing
-from honeydue.config.services import Services
+from honeydue.config.loading import service_parsing
+from honeydue.config.models.services import Services
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
 from honeydue.local.waiting import no_report

@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from honeydue.config import preset, service_parsing, services, variables
-from honeydue.config.base import REMOVE, Advice, Error, Place
-from honeydue.config.database import PARTS
-from honeydue.config.dns import DnsSettings
-from honeydue.config.services import PreDeploy, Service, Services
-from honeydue.config.settings import Settings
+from honeydue.config.loading import service_parsing
+from honeydue.config.models import preset, services, variables
+from honeydue.config.models.base import REMOVE, Advice, Error, Place
+from honeydue.config.models.database import PARTS
+from honeydue.config.models.dns import DnsSettings
+from honeydue.config.models.services import PreDeploy, Service, Services
+from honeydue.config.models.settings import Settings
 
 
 def admin_host_errors(dns: DnsSettings, declared: Services) -> Iterator[Error]:

@@ -19,8 +19,8 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.config import validators
-from honeydue.config.validators import Check, matching
+from honeydue.config.models import validators
+from honeydue.config.models.validators import Check, matching
 
 Place = tuple[str | int, ...]  # the path of a setting: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # path, cause, and fix: a suggested value, an Advice, REMOVE or ""

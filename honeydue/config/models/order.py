@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
-from honeydue.config import services
-from honeydue.config.base import Advice, Error
-from honeydue.config.services import PRE_DEPLOY, Services
+from honeydue.config.models import services
+from honeydue.config.models.base import Advice, Error
+from honeydue.config.models.services import PRE_DEPLOY, Services
 
 Graph = dict[str, set[str]]
 

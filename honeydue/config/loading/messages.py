@@ -16,9 +16,9 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from honeydue import suggest
-from honeydue.config.base import REMOVE, Advice, Error, Place, as_text, names_in
-from honeydue.config.preset import ENVIRONMENT, SECRETS
-from honeydue.config.services import MountedFile, ServiceConfig
+from honeydue.config.models.base import REMOVE, Advice, Error, Place, as_text, names_in
+from honeydue.config.models.preset import ENVIRONMENT, SECRETS
+from honeydue.config.models.services import MountedFile, ServiceConfig
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}

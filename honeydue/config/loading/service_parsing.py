@@ -9,9 +9,10 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from honeydue.config import middlewares, order, stacks
-from honeydue.config.base import REMOVE, Advice, Error, Place, errors_of
-from honeydue.config.services import (
+from honeydue.config import stacks
+from honeydue.config.models import middlewares, order
+from honeydue.config.models.base import REMOVE, Advice, Error, Place, errors_of
+from honeydue.config.models.services import (
     IMAGE,
     PRE_DEPLOY,
     REDIS,
@@ -26,7 +27,7 @@ from honeydue.config.services import (
     Services,
     service_for,
 )
-from honeydue.config.variables import in_order
+from honeydue.config.models.variables import in_order
 
 BOOK: Final = "docs/book/06-services.md"
 RESERVED: Final = (

@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from honeydue.config import services
-from honeydue.config.base import Advice, Error
-from honeydue.config.services import Middleware, Route, Service, Services
+from honeydue.config.models import services
+from honeydue.config.models.base import Advice, Error
+from honeydue.config.models.services import Middleware, Route, Service, Services
 
 CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"

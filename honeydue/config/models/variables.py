@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping
 from graphlib import TopologicalSorter
 from typing import Final
 
-from honeydue.config import middlewares, services, validators
-from honeydue.config.base import REMOVE, Error
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import Services
+from honeydue.config.models import middlewares, services, validators
+from honeydue.config.models.base import REMOVE, Error
+from honeydue.config.models.services import Services
 
 OF_REDIS: Final = ("REDIS_URL", "REDIS_PASSWORD")
 """The generated secrets that a service gets with `calls: [redis]`."""

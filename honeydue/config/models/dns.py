@@ -6,10 +6,11 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_validator
 
-from honeydue.config import stacks, validators
-from honeydue.config.base import Boolean, Integer, Section, refuse, secret, text
-from honeydue.config.services import HostAndPath
-from honeydue.config.validators import matching
+from honeydue.config import stacks
+from honeydue.config.models import validators
+from honeydue.config.models.base import Boolean, Integer, Section, refuse, secret, text
+from honeydue.config.models.services import HostAndPath
+from honeydue.config.models.validators import matching
 
 Host = Annotated[str, AfterValidator(validators.host)]
 Email = Annotated[str, text(r"[^@\s,]+@[^@\s,]+\.[a-z]+", "an e-mail address in lower case")]

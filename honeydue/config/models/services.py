@@ -20,9 +20,9 @@ from pydantic import (
 )
 
 from honeydue import health
-from honeydue.config import database, validators
-from honeydue.config.base import Boolean, Commit, Folder, Integer, Section, as_text, text
 from honeydue.config.hashing import content_hash
+from honeydue.config.models import database, validators
+from honeydue.config.models.base import Boolean, Commit, Folder, Integer, Section, as_text, text
 
 REDIS: Final = "redis"
 REDIS_PEERS: Final = "redis-peers"

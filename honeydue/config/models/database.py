@@ -13,8 +13,8 @@ from urllib.parse import quote
 import certifi
 from pydantic import AfterValidator, Field, SecretStr
 
-from honeydue.config import validators
-from honeydue.config.base import MAY_BE_OFF, Boolean, Integer, Secret, Section, secret, text
+from honeydue.config.models import validators
+from honeydue.config.models.base import MAY_BE_OFF, Boolean, Integer, Secret, Section, secret, text
 
 PARTS: Final = ("host", "port", "name", "user", "password", "sslMode")
 FORM: Final = rf"{'|'.join(PARTS)}|url|[a-z][a-z0-9+]*://(\?\S*)?"

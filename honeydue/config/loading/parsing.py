@@ -11,22 +11,16 @@ from typing import Any, Final, TypeVar
 
 from pydantic import ValidationError
 
-from honeydue.config import (
-    checks,
-    preset,
-    release_settings,
-    service_parsing,
-    services,
-    stacks,
-    validators,
-)
-from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
-from honeydue.config.database import DatabaseSettings
-from honeydue.config.dns import DnsSettings
-from honeydue.config.images import App
-from honeydue.config.messages import SettingsError, explain, fields, is_secret
-from honeydue.config.services import Service, Services
-from honeydue.config.settings import Settings
+from honeydue.config import release_settings, stacks
+from honeydue.config.loading import checks, service_parsing
+from honeydue.config.loading.messages import SettingsError, explain, fields, is_secret
+from honeydue.config.models import preset, services, validators
+from honeydue.config.models.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
+from honeydue.config.models.database import DatabaseSettings
+from honeydue.config.models.dns import DnsSettings
+from honeydue.config.models.images import App
+from honeydue.config.models.services import Service, Services
+from honeydue.config.models.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
 OneSection = TypeVar("OneSection", bound=Section)

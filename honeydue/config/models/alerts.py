@@ -8,9 +8,9 @@ from typing import Annotated, Final, Self
 from pydantic import SecretStr, model_validator
 
 from honeydue import suggest
-from honeydue.config.base import Section, is_off, refuse, secret
 from honeydue.config.changes import ALERTS, BACKUPS, Config, value
-from honeydue.config.validators import matching
+from honeydue.config.models.base import Section, is_off, refuse, secret
+from honeydue.config.models.validators import matching
 from honeydue.health import Problem
 
 PingUrl = Annotated[

@@ -10,15 +10,16 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field, SecretStr, field_validator
 
-from honeydue.config import preset, services, variables, versions
-from honeydue.config.alerts import Alerts
-from honeydue.config.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, text
-from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
-from honeydue.config.database import Connection, DatabaseSettings
-from honeydue.config.dns import CloudflareToken, DnsSettings
-from honeydue.config.images import App, Digests, Registry, RegistryAuth
-from honeydue.config.redis import RedisSettings
-from honeydue.config.services import ALL, REDIS, Build, Service
+from honeydue.config import versions
+from honeydue.config.models import preset, services, variables
+from honeydue.config.models.alerts import Alerts
+from honeydue.config.models.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, text
+from honeydue.config.models.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
+from honeydue.config.models.database import Connection, DatabaseSettings
+from honeydue.config.models.dns import CloudflareToken, DnsSettings
+from honeydue.config.models.images import App, Digests, Registry, RegistryAuth
+from honeydue.config.models.redis import RedisSettings
+from honeydue.config.models.services import ALL, REDIS, Build, Service
 
 HTTPS: Final = 443
 Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower case")]

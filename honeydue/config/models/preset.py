@@ -14,12 +14,12 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from honeydue.config import services, validators
-from honeydue.config.base import REMOVE, Advice, Error, as_text
-from honeydue.config.database import DatabaseSettings
-from honeydue.config.services import ALL, Service, Services
-from honeydue.config.validators import Check, matching, number, one_of
-from honeydue.config.variables import build_arguments, checked
+from honeydue.config.models import services, validators
+from honeydue.config.models.base import REMOVE, Advice, Error, as_text
+from honeydue.config.models.database import DatabaseSettings
+from honeydue.config.models.services import ALL, Service, Services
+from honeydue.config.models.validators import Check, matching, number, one_of
+from honeydue.config.models.variables import build_arguments, checked
 
 Target = Literal["api", "worker", "admin"]
 TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")

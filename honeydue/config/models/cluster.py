@@ -16,9 +16,10 @@ from pydantic import (
     model_validator,
 )
 
-from honeydue.config import networks, validators, versions
-from honeydue.config.base import Error, Section, refuse, secret, text
-from honeydue.config.validators import matching
+from honeydue.config import networks, versions
+from honeydue.config.models import validators
+from honeydue.config.models.base import Error, Section, refuse, secret, text
+from honeydue.config.models.validators import matching
 
 # Hetzner's locations, with their network zones (docs.hetzner.com, 2026-11).
 ZONES: Final = {

@@ -6,8 +6,8 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
-from honeydue.config import validators
-from honeydue.config.base import Folder, Secret, Section, text
+from honeydue.config.models import validators
+from honeydue.config.models.base import Folder, Secret, Section, text
 
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
 Digests = dict[str, Digest]

@@ -1,0 +1,1 @@
+"""Parses a stack's config into the models, checks it, and explains its errors."""
