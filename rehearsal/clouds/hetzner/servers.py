@@ -108,7 +108,7 @@ def _delete_own_addresses(call: Call, server: Record) -> None:
             del call.state["primary_ips"][id_]
 
 
-def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
+def declare(cloud: Cloud) -> None:
     app = cloud.app
     _declare_related_resources(cloud)
     refusals: dict[str, str] = {}  # "early" or "late", by the name of the server
