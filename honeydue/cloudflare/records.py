@@ -58,7 +58,7 @@ class Dns(pulumi.ComponentResource):
                 # Pulumi deletes a record before its server only with this direct dependency.
                 # No input comes from the server, or a new server would replace the record.
                 # A rollback creates no server, and a dependency on a missing one breaks the state.
-                after = [*args.after]
+                after = list(args.after)
                 if node.name in (existing if is_rollback() else args.servers):
                     after.append(args.servers[node.name])
                 contents = {"A": node.ipv4}

@@ -75,9 +75,15 @@ def is_set(variable: str) -> bool:
 
 def with_skips(operation: Operation) -> Operation:
     """Return the operation without the steps that the `HONEYDUE_NO_*` variables skip."""
-    variables = {"no_backup": NO_BACKUP, "no_migration": NO_MIGRATION, "no_verify": NO_VERIFY}
-    own = variables.keys() & type(operation).model_fields.keys()
-    return operation.model_copy(update={name: True for name in own if is_set(variables[name])})
+    skips = {}
+    if is_set(NO_VERIFY):
+        skips["no_verify"] = True
+    if isinstance(operation, Deploy):
+        if is_set(NO_BACKUP):
+            skips["no_backup"] = True
+        if is_set(NO_MIGRATION):
+            skips["no_migration"] = True
+    return operation.model_copy(update=skips)
 
 
 def is_from_ops() -> bool:

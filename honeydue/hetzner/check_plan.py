@@ -155,7 +155,7 @@ def _changes(
 def refuse_stranded_addresses(cluster: ClusterSettings, project: Project) -> None:
     """Raise NodeError if a new node already has primary IPs in another location."""
     delivered = {*project.names, *outage.joined_servers(state.resources())}
-    wanted = {one.name: cluster.location_of(one) for one in cluster.nodes}
+    wanted = {node.name: cluster.location_of(node) for node in cluster.nodes}
     for address in state.of_type(":PrimaryIp"):
         name, old = address["name"].rpartition("-")[0], address.get("location")
         if name not in delivered and wanted.get(name, old) != old:
@@ -218,7 +218,7 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[ServerType])
     for name, placement in wanted.items():
         if not stock.is_available(stock.Placement(*placement), types):
             offers = stock.alternatives(stock.Placement(*placement), types)
-            listed = ", ".join(f"{one.placement} ({one.price:.2f} a month)" for one in offers)
+            listed = ", ".join(f"{offer.placement} ({offer.price:.2f} a month)" for offer in offers)
             yield (
                 f"{stock.Placement(*placement)} is listed as unavailable for {name}\n"
                 "  fix: if the order fails, set another serverType or location for that node: "

@@ -58,7 +58,7 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
 def _ordered_to_bootstrap() -> set[str]:
     """Return the servers that were created as the bootstrap node, whatever the config says now."""
     inputs = (entry["inputs"] for entry in state.resources())
-    return {one["name"] for one in inputs if "FOUNDER=true\n" in one.get("userData", "")}
+    return {server["name"] for server in inputs if "FOUNDER=true\n" in server.get("userData", "")}
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
@@ -68,9 +68,11 @@ def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv
     members of the cluster.
     """
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
+    if not project:
+        return wanted
     running = {
         name: IPv4Address(network.ip)
-        for name, server in (project.managers if project else {}).items()
+        for name, server in project.managers.items()
         for network in filled(server.private_net)
     }
     return wanted | running
@@ -89,7 +91,9 @@ async def check_cluster_and_remove_lost_nodes(
     without being drained.
     """
     nodes = await peek(running) or {}  # unknown in the first preview
-    _warn_of_unready_nodes(nodes)
+    for node in nodes.values():
+        if not node.ready:
+            pulumi.log.warn(f"{node.name} is not Ready\n  fix: {suggest.ops('status')}")
     if is_rollback() or outage.is_rebuild_unfinished(state.resources()):
         return
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
@@ -99,12 +103,6 @@ async def check_cluster_and_remove_lost_nodes(
         refuse_undrained_deletion(cluster, project.ours, nodes)
         for name in _nodes_to_remove(cluster, nodes.keys() - project.names):
             await asyncio.to_thread(remove_lost_node, api, name, _log_progress)
-
-
-def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
-    for node in nodes.values():
-        if not node.ready:
-            pulumi.log.warn(f"{node.name} is not Ready\n  fix: {suggest.ops('status')}")
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
@@ -181,23 +179,21 @@ async def wait(
     """
     joined = outage.joined_servers(state.resources()).values()
     names = [name for name in ids if ids[name] not in joined]
-    if names and is_rebuild():  # A rebuild will route traffic to them, whatever their age.
+    if not names:
+        return ids
+    if is_rebuild():  # A rebuild will route traffic to them, whatever their age.
         await asyncio.to_thread(_wait, api, names, BOOT_SECONDS, agent_key)
-    elif project and not all(_is_old(project, name) for name in names):
-        await _wait_for_new(hetzner, names, api, agent_key)
-    return ids
-
-
-async def _wait_for_new(
-    hetzner: Hetzner, names: Sequence[str], api: Cluster, agent_key: str
-) -> None:
+        return ids
+    if not project or all(_is_old(project, name) for name in names):
+        return ids
     servers = await asyncio.to_thread(hetzner.servers)
     ages = {name: _age(server) for name, server in servers.items()}
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
         # In a resumed first run, older servers could not join before the bootstrap node existed.
-        awaited = names if outage.is_creation_unfinished() else [*new]
+        awaited = names if outage.is_creation_unfinished() else list(new)
         await asyncio.to_thread(_wait, api, awaited, left, agent_key)
+    return ids
 
 
 async def reinstall(
@@ -222,7 +218,7 @@ async def reinstall(
     old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
     await asyncio.to_thread(power_off, hetzner, old, _log_progress)
     await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
-    await asyncio.to_thread(_wait, api, [*ids], BOOT_SECONDS, agent_key)
+    await asyncio.to_thread(_wait, api, list(ids), BOOT_SECONDS, agent_key)
     return ids
 
 

@@ -96,7 +96,7 @@ class Nodes(pulumi.ComponentResource):
         )
         declared = Servers(name, servers_args, child)
         self.servers = declared.by_name
-        servers = [*self.servers.values()]
+        servers = list(self.servers.values())
         if is_rollback():
             self.ready = []  # A lost server must not block a rollback.
             return  # Without new outputs, the state keeps `joined`.
@@ -106,11 +106,12 @@ class Nodes(pulumi.ComponentResource):
         if pulumi.runtime.is_dry_run():
             self.ready = servers
             joined = ids
-            project.apply(
-                lambda known: (
-                    known and check_plan.check(known, cluster, args.k3s, args.pki, hetzner)
-                )
-            )
+
+            async def check(known: check_plan.Project | None) -> Any:
+                if known:
+                    await check_plan.check(known, cluster, args.k3s, args.pki, hetzner)
+
+            project.apply(check)
         else:
             created = pulumi.Output.all(ids, args.api, args.pki.agent_key)
             if outage.is_rebuild_unfinished(state.resources()):

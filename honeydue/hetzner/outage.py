@@ -55,7 +55,7 @@ def is_creation_unfinished() -> bool:
 
 
 def _outputs(resources: Iterable[state.Entry]) -> dict[str, Any]:
-    return next((one.get("outputs") or {} for one in resources if one["type"] == NODES), {})
+    return next((entry.get("outputs") or {} for entry in resources if entry["type"] == NODES), {})
 
 
 def skipped_servers(cluster: ClusterSettings) -> dict[str, str]:
@@ -140,5 +140,5 @@ def _is_any_in_dns(settings: Settings, nodes: Collection[str]) -> bool:
 def not_joined() -> set[str]:
     """Return the names of the servers in Pulumi's state that have not joined the cluster."""
     joined = joined_servers(state.resources()).values()
-    servers = (one for one in state.resources() if one["type"].endswith("server:Server"))
-    return {one["outputs"]["name"] for one in servers if one["id"] not in joined}
+    servers = (entry for entry in state.resources() if entry["type"].endswith("server:Server"))
+    return {server["outputs"]["name"] for server in servers if server["id"] not in joined}

@@ -53,11 +53,11 @@ def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     Those in the same location come first, followed by others in the same Hetzner network zone.
     """
     offers = sorted(offer for kind in types for offer in _offers(kind) if offer.placement != wanted)
-    local = [one for one in offers if one.placement.location == wanted.location]
+    local = [offer for offer in offers if offer.placement.location == wanted.location]
     nearby = [
-        one
-        for one in offers
-        if one not in local and ZONES.get(one.placement.location) == ZONES[wanted.location]
+        offer
+        for offer in offers
+        if offer not in local and ZONES.get(offer.placement.location) == ZONES[wanted.location]
     ]
     return local[:_SUGGESTIONS] + nearby[:_SUGGESTIONS]
 
@@ -72,7 +72,10 @@ def _offers(kind: ServerType) -> list[Offer]:
         if place.available and not place.deprecation
     ]
     prices = filled(kind.prices)
-    return [Offer(monthly_price(prices, one.location), one, size) for one in placements]
+    return [
+        Offer(monthly_price(prices, placement.location), placement, size)
+        for placement in placements
+    ]
 
 
 def monthly_price(prices: Sequence[Mapping[str, Any]], location: str) -> float:

@@ -43,14 +43,19 @@ class Scaling:
 
     def expected(self, manifest: Manifest, live: Manifest) -> Manifest:
         """Return the manifest with the `replicas` or `suspend` value that `ops move` has set."""
-        field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
-        if not field or name_in(manifest) not in self._workers:
+        worker = self._workers.get(name_in(manifest))
+        if not worker:
             return manifest
-        value = {
-            "replicas": self._workers[name_in(manifest)].replicas * self._is_here,
-            "suspend": self._workers[name_in(manifest)].suspend or not self._is_here,
-        }[field]
-        value = live["spec"][field] if self._is_under_way else value
+        if manifest["kind"] == "Deployment":
+            field = "replicas"
+            value = worker.replicas if self._is_here else 0
+        elif manifest["kind"] == "CronJob":
+            field = "suspend"
+            value = worker.suspend or not self._is_here
+        else:
+            return manifest
+        if self._is_under_way:
+            value = live["spec"][field]
         return {**manifest, "spec": {**manifest["spec"], field: value}}
 
 

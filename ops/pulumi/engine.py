@@ -111,7 +111,8 @@ class Engine:
             self._program()
 
         def note(event: events.EngineEvent) -> None:
-            self.changes += _change_in(event)
+            if name := _change_in(event):
+                self.changes.append(name)
             if on_event:
                 on_event(event)
 
@@ -121,7 +122,7 @@ class Engine:
                 note,
                 quiet=quiet,
                 message=message,
-                exclude=[*exclude],
+                exclude=list(exclude),
                 program=program,
                 config_file=str(self.settings_file),
                 show_secrets=False,  # Decrypting the unused summary would take a second.
@@ -224,7 +225,9 @@ def _require_current(seen: dict[str, Any], now: dict[str, Any]) -> None:
         return read_history(resources), {entry["urn"] for entry in resources}
 
     def pending(deployment: dict[str, Any]) -> set[str]:
-        return {one["resource"]["urn"] for one in deployment.get("pending_operations") or ()}
+        return {
+            operation["resource"]["urn"] for operation in deployment.get("pending_operations") or ()
+        }
 
     if summary(now["resources"]) != summary(seen["resources"]) or pending(now) - pending(seen):
         raise StalePlanError
@@ -252,8 +255,8 @@ def _failures(diagnostics: Sequence[events.DiagnosticEvent]) -> list[tuple[str, 
     return [(diagnostic.urn or "", without_marks(diagnostic.message)) for diagnostic in failed]
 
 
-def _change_in(event: events.EngineEvent) -> list[str]:
-    """Return `[name]` if the engine event reports a change to a resource, and otherwise `[]`.
+def _change_in(event: events.EngineEvent) -> str:
+    """Return the name of the resource whose change the engine event reports, or "".
 
     A Deployment counts as changed when Pulumi starts to update it, and other resources when Pulumi
     has finished. Creating or deleting a ConfigMap, Secret or Middleware does not count, because
@@ -266,11 +269,13 @@ def _change_in(event: events.EngineEvent) -> list[str]:
     elif done and done.metadata.type.startswith(("hcloud:", "cloudflare:", "kubernetes:")):
         step = done.metadata
     else:
-        return []
+        return ""
     is_unused = (
         step.type.endswith((":ConfigMap", ":Secret", ":Middleware")) and step.op.value != "update"
     )
-    return [] if step.op.value == "same" or is_unused else [step.urn.rpartition("::")[2]]
+    if step.op.value == "same" or is_unused:
+        return ""
+    return step.urn.rpartition("::")[2]
 
 
 @contextmanager

@@ -99,7 +99,7 @@ def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
 
 def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:
     """Run `pulumi up`, and print its progress and any warnings that the preview did not show."""
-    shown = {*stack.engine.warnings}
+    shown = set(stack.engine.warnings)
 
     def show(event: EngineEvent) -> None:
         if line := progress_in(event):
@@ -141,9 +141,10 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     line = f"Production runs {history.deployed}"
     if outcome == Outcome.DONE:
         line += "."
+    elif history.current == before.current:
+        line = f"The deploy failed. {line}, the same release as before."
     else:
-        is_unchanged = history.current == before.current
-        line = f"The deploy failed. {line}{', the same release as before' * is_unchanged}."
+        line = f"The deploy failed. {line}."
     if history.next_number != before.next_number and history.revisions[-1].verification:
         line += f" {history.revisions[-1].verification}."
     line += "".join(_failed_requests(stack, history, clock))
@@ -158,7 +159,7 @@ def _failed_requests(stack: Stack, history: History, clock: Clock) -> Iterator[s
     with suppress(OpsError):
         seconds = (datetime.now(UTC) - clock.began).total_seconds()
         ended = traffic.read(stack.connect(), seconds).requests
-        logged = [one for one in ended if one.at >= clock.began]
+        logged = [request for request in ended if request.at >= clock.began]
         for name, own in traffic.by_service(logged, stack.services_of(history)).items():
             if requests.Counts.of(own).affected:
                 yield f" Since the first change, {name} had {requests.describe(own)}."
@@ -172,4 +173,8 @@ def _still_failing(stack: Stack, before: History, after: History) -> Sequence[st
     """
     if after.next_number != before.next_number:
         return after.revisions[-1].failing_services + after.revisions[-1].failing_urls
-    return [one.url for one in smoke_test.check_urls(stack.services_of(after)) if one.error]
+    return [
+        response.url
+        for response in smoke_test.check_urls(stack.services_of(after))
+        if response.error
+    ]

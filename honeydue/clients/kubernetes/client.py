@@ -128,8 +128,8 @@ class Kubernetes:
             transport = httpx2.HTTPTransport(verify=context, limits=unlimited)
         weakref.finalize(self, transport.close)
         self._failover = Failover(self.servers, transport)
-        self._one = httpx2.Client(transport=transport, timeout=TIMEOUT)
-        self._any = httpx2.Client(transport=self._failover, timeout=TIMEOUT)
+        self._direct = httpx2.Client(transport=transport, timeout=TIMEOUT)
+        self._with_failover = httpx2.Client(transport=self._failover, timeout=TIMEOUT)
         self._typed = lightkube.Client(
             lightkube.KubeConfig.from_one(cluster=Endpoint(server=_ANY_MANAGER), user=User()),
             timeout=httpx2.Timeout(TIMEOUT),
@@ -213,7 +213,7 @@ class Kubernetes:
         name = self.current_manager
         timeout = httpx2.Timeout(TIMEOUT, read=silence)
         try:
-            with self._one.stream(
+            with self._direct.stream(
                 "GET", self.servers[name] + api_path, timeout=timeout
             ) as response:
                 if not response.is_success:
@@ -247,7 +247,7 @@ class Kubernetes:
     ) -> Response:
         """Send a request. Return a failure as a `Response` instead of raising an error."""
         try:
-            response = self._any.request(
+            response = self._with_failover.request(
                 "PATCH" if method in _PATCHES else method,
                 _ANY_MANAGER + api_path,
                 json=body,
@@ -262,7 +262,7 @@ class Kubernetes:
     def try_server(self, server: str, api_path: str) -> Response:
         """Send a GET to one API server, without failover. Return a failure as a `Response`."""
         try:
-            return _to_response(self._one.get(server + api_path))
+            return _to_response(self._direct.get(server + api_path))
         except httpx2.TransportError as error:
             return Response(0, cause_of(error))
 

@@ -87,10 +87,7 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
     others = [node for node in nodes.values() if node.manager and node.name != name]
     if not others:
         return "it is the only manager, and holds all of the cluster's data" if leaves else ""
-    return _quorum_loss(others, members=len(others) if leaves else len(others) + 1)
-
-
-def _quorum_loss(others: Sequence[Node], members: int) -> str:
+    members = len(others) if leaves else len(others) + 1
     unhealthy = [f"{node.name}: {node.problem}" for node in others if node.problem]
     if 2 * (len(others) - len(unhealthy)) > members:
         return ""
@@ -283,7 +280,7 @@ class Cluster(Kubernetes):
                 self.patch(Deployment, label(pod), namespace_of(pod), spec=spec)
         _wait(
             f"pods could not be moved from {name} to another node",
-            lambda: [*map(name_of, remaining())],
+            lambda: [name_of(pod) for pod in remaining()],
             DRAIN_SECONDS,
             report,
         )
@@ -312,19 +309,20 @@ class Cluster(Kubernetes):
         if self.try_request("GET", node).status == 404 and name in (members := self._members()):
             self.try_request("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
         self.try_request("DELETE", node)
-        _wait(
-            f"{name} is still a member of etcd",
-            lambda: (
-                [] if self.try_request("GET", node).status == 404 else ["its Node still exists"]
-            ),
-            JOIN_SECONDS,
-            report,
-        )
+
+        def remaining() -> list[str]:
+            if self.try_request("GET", node).status == 404:
+                return []
+            return ["its Node still exists"]
+
+        _wait(f"{name} is still a member of etcd", remaining, JOIN_SECONDS, report)
 
     def _members(self) -> dict[str, Any]:
         """Return etcd's members by node name. K3s names a member <node>-<8 hex digits>."""
         response = self._etcd_info()
-        members = response.json["members"] if response.ok else []
+        if not response.ok:
+            return {}
+        members = response.json["members"]
         named = [
             member
             for member in members

@@ -50,7 +50,7 @@ class Failover(httpx2.BaseTransport):
 
     def prefer_another(self) -> None:
         """Try a different API server first for future requests."""
-        names = [*self._servers]
+        names = list(self._servers)
         self.current_manager = names[names.index(self.current_manager) - 1]
 
 

@@ -47,7 +47,8 @@ def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) ->
             panics = [
                 n for n, line in enumerate(lines) if line.startswith(("panic:", "fatal error:"))
             ]
-            return tuple(mask(line)[:300] for line in lines[(panics or [-count])[0] :][:count])
+            shown = lines[panics[0] : panics[0] + count] if panics else lines[-count:]
+            return tuple(mask(line)[:300] for line in shown)
     return ()
 
 
@@ -58,7 +59,8 @@ def masking(cluster: Kubernetes) -> Mask:
     known = re.compile("|".join(map(re.escape, sorted(encodings, key=len, reverse=True))))
 
     def mask(text: str) -> str:
-        text = known.sub("[secret]", text) if values else text
+        if values:
+            text = known.sub("[secret]", text)
         return sanitize(_CREDENTIALS.sub(r"\1:[secret]", text))
 
     return mask

@@ -20,14 +20,19 @@ def announce(plan: Plan) -> None:
     """Print the planned changes. Warn about risky ones, and about drift that will remain."""
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
-        lines += [] if plan.target else _checkouts(plan)
-        for one in alerts.unconfigured_warnings(plan.settings.config):
-            pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
+        if not plan.target:
+            lines += _checkouts(plan)
+        for problem in alerts.unconfigured_warnings(plan.settings.config):
+            pulumi.log.warn(
+                f"{problem.about} are {problem.symptom}: {problem.cause}\n  fix: {problem.fix}"
+            )
     pulumi.log.info(render(lines))
     if not operation.is_from_ops():
         for danger in dangers(plan):
             pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative or ''}".strip())
-    for drifted in () if plan.reverts_drift else plan.drifts:
+    if plan.reverts_drift:
+        return
+    for drifted in plan.drifts:
         is_frozen = drifted.kind in detection.WORKLOADS or not drifted.live
         condition = "" if is_frozen else ", unless your settings also change that object"
         pulumi.log.warn(
@@ -44,9 +49,9 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
     """
     lines = []
     before = plan.history.current.commits if plan.history.current else {}
-    for service in {
-        service.repository: service for service in services.built(plan.settings.services)
-    }.values():
+    built = services.built(plan.settings.services)
+    by_repository = {service.repository: service for service in built}
+    for service in by_repository.values():
         checkout = Checkout(Path(), plan.settings.config, service)
         commit = plan.release.commits[service.name]
         if before.get(service.name, commit) != commit:

@@ -51,7 +51,7 @@ class Background:
         """Run `work` in a thread, as a release step, once the `after` resources are ready."""
 
         async def step() -> None:
-            await value_of([*after])
+            await value_of(list(after))
             await self.run(work)
 
         return self.add(phase, step(), after[-1])
@@ -63,7 +63,8 @@ class Background:
         try:
             await step
         except OpsError as error:
-            self._failure = self._failure or asyncio.ensure_future(self._on_failure(error, phase))
+            if not self._failure:
+                self._failure = asyncio.ensure_future(self._on_failure(error, phase))
         if self._failure:
             raise await self._failure
 

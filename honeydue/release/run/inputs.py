@@ -67,8 +67,8 @@ def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> 
     if checkout.has(commit):
         return not checkout.has_commits_beyond(commit, other) and other != INHERITED
     # Without a checkout, the order of their first deploys decides.
-    succeeded = (one for one in history.revisions if one.has_succeeded)
-    deployed = [name for one in succeeded for name in one.commits.values()]
+    succeeded = (revision for revision in history.revisions if revision.has_succeeded)
+    deployed = [name for revision in succeeded for name in revision.commits.values()]
     return commit in deployed[: deployed.index(other)]
 
 

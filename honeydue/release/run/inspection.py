@@ -43,8 +43,12 @@ class Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
         workloads = revert.workloads(cluster)
         generations = revert.generations(workloads)
-        deployments = [one for one in workloads if isinstance(one, Deployment)]
-        down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
+        deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
+        down = [
+            name_of(deployment)
+            for deployment in deployments
+            if not filled(deployment.status).availableReplicas
+        ]
         readiness = {name_of(node): is_true(node, "Ready") for node in cluster.all(Node)}
         drifts = detection.compare(cluster, resources, expected)
         return Inspection(drifts, down, generations, readiness)

@@ -54,32 +54,18 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
     not record renames, so every workload of the same kind that this deploy removes or scales to
     zero is a candidate. There are none if `service` already runs under its current name.
     """
-    running, replaceable = _schedules(cluster) if service.schedule else _singletons(cluster)
+    if service.schedule:
+        cron_jobs = cluster.all(CronJob, labels=_OURS)
+        running = {name_of(job) for job in cron_jobs if not filled(job.spec).suspend}
+        replaceable = running
+    else:
+        deployments = cluster.all(Deployment, labels=_OURS)
+        running = {name_of(item) for item in deployments if filled(item.spec).replicas}
+        replaceable = {name_of(item) for item in deployments if rollout.is_singleton(item)}
     if service.name in running or service.suspend:
         return []
     kept = {other.name for other in declared.values() if other.replicas}
-    return sorted(replaceable - kept - {*RESERVED})
-
-
-def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return two sets of CronJob names: the active ones, and those that must stop if renamed.
-
-    The sets are equal, because any active (not suspended) CronJob would otherwise run under both
-    names. Both are returned so that the result has the same form as that of `_singletons`.
-    """
-    live = cluster.all(CronJob, labels=_OURS)
-    running = {name_of(item) for item in live if not filled(item.spec).suspend}
-    return running, running
-
-
-def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return two sets of Deployment names: those with at least one replica, and the singletons.
-
-    A singleton must never run two pods at once, so it is stopped first when it is renamed.
-    """
-    live = cluster.all(Deployment, labels=_OURS)
-    running = {name_of(item) for item in live if filled(item.spec).replicas}
-    return running, {name_of(item) for item in live if rollout.is_singleton(item)}
+    return sorted(replaceable - kept - set(RESERVED))
 
 
 def stop_predecessors(
@@ -95,7 +81,9 @@ def stop_predecessors(
         else:
             _stop_deployment(cluster, name, report)
             rollout.require_replaceable(cluster, name)
-    own = cluster.find(CronJob, service.name) if service.schedule else None
+    if not service.schedule:
+        return
+    own = cluster.find(CronJob, service.name)
     if own and (filled(own.spec).schedule != service.schedule or filled(own.spec).suspend):
         # Otherwise Kubernetes would immediately start a Job for the last missed schedule.
         now = {"lastScheduleTime": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"}
@@ -116,7 +104,8 @@ def retire(
         return
     for name in _names(removed, "CronJob"):
         _suspend(cluster, name)
-    affected = _services_with_policies(removed)
+    policies = [item for item in removed if item["kind"] == "NetworkPolicy"]
+    affected = {policy["metadata"].get("labels", {}).get(NAME, "") for policy in policies}
     _wait_for(cluster, [pod for pod in cluster.all(Pod) if _is_old(pod, affected)], report)
     places = {name: place for place, name in enumerate(order.predecessors(old_services))}
     for name in sorted(
@@ -127,11 +116,6 @@ def retire(
 
 def _names(objects: Iterable[Manifest], kind: str) -> list[str]:
     return [name_in(item) for item in objects if item["kind"] == kind]
-
-
-def _services_with_policies(objects: Iterable[Manifest]) -> set[str]:
-    policies = [item for item in objects if item["kind"] == "NetworkPolicy"]
-    return {item["metadata"].get("labels", {}).get(NAME, "") for item in policies}
 
 
 def _is_old(pod: Pod, names: Collection[str]) -> bool:

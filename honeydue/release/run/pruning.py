@@ -77,7 +77,9 @@ def _in_use(cluster: Cluster) -> str:
     Anything whose name appears in this text is in use, and must not be pruned.
     """
     paths = [path(kind) for kind in (ReplicaSet, CronJob, Job, Pod)]
-    return "".join(one.text for one in map_concurrently(partial(cluster.request, "GET"), paths))
+    return "".join(
+        response.text for response in map_concurrently(partial(cluster.request, "GET"), paths)
+    )
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
@@ -111,12 +113,14 @@ def prune_repository(registry: Credentials, name: str, commits: Set[str], needed
     if it has a manual tag (one that is not a commit hash). Raises RegistryError.
     """
     response = registry.request("GET", f"/v2/{name}/tags/list")
-    tags = {*(response.json()["tags"] or ())} if response.is_success else set()
+    if not response.is_success:
+        return
+    tags = set(response.json()["tags"] or ())
     digests = {
         tag: registry.request("HEAD", f"/v2/{name}/manifests/{tag}").headers.get(_DIGEST, "")
         for tag in tags - commits
     }
     manually_tagged = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
-    for digest in {*digests.values()} - manually_tagged:
+    for digest in set(digests.values()) - manually_tagged:
         if digest not in needed:
             registry.request("DELETE", f"/v2/{name}/manifests/{digest}")

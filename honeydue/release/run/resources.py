@@ -66,9 +66,11 @@ class Resources:
 
     async def untouched(self, resources: Iterable[Any], urns: Collection[str]) -> set[str]:
         """Return the subset of `urns` whose Kubernetes objects this Pulumi run has not updated."""
+        if not urns:
+            return set()
         before = {entry["urn"]: entry["outputs"] for entry in state.objects()}
         found = set()
-        for resource in resources if urns else ():
+        for resource in resources:
             if (urn := await value_of(resource.urn)) in urns:
                 metadata = dict(await value_of(resource.metadata))
                 # A custom resource has no output type, so its keys are not translated.

@@ -74,7 +74,7 @@ class ReleaseRun:
         self._inspection = inspect_cluster(expected)
         self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
-        self._hosts = plan.release.hosts - {*parked}
+        self._hosts = plan.release.hosts - set(parked)
         self._new_hosts = self._hosts - {record["name"] for record in state.of_type(":DnsRecord")}
         self._has_cluster = False
         self._built = plan
@@ -164,9 +164,11 @@ class ReleaseRun:
 
     async def _revert_drift(self, resources: Sequence[pulumi.Resource]) -> None:
         """Wait for these resources, and revert the drift of those that Pulumi did not update."""
-        untouched = await self._resources.untouched(resources, {one.urn for one in self._drifts})
-        due = [one for one in self._drifts if one.urn in untouched]
-        self._drifts = [one for one in self._drifts if one not in due]
+        untouched = await self._resources.untouched(
+            resources, {drift.urn for drift in self._drifts}
+        )
+        due = [drift for drift in self._drifts if drift.urn in untouched]
+        self._drifts = [drift for drift in self._drifts if drift not in due]
         await asyncio.to_thread(revert.restore, self._cluster, due)
 
     # Build and backup
@@ -194,7 +196,9 @@ class ReleaseRun:
                     f"to deploy the release, {_FULL_RUN}. If you only wanted the targeted "
                     "changes, no action is needed",
                 )
-            backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
+            backup = ""
+            if self._plan.deploys:
+                backup = await self._steps.run(self._take_backup)
             migrations = tuple(job.service_name for job in self._built.migrations)
             await self._recorder.prepare(
                 self._built.release,
@@ -255,7 +259,9 @@ class ReleaseRun:
         """
         old = rollout.declared_metadata(name).get("annotations", {})
         if not self._plan.deploys:
-            return {key: old[key] for key in old.keys() & {rollout.CHANGED_BY}}
+            if rollout.CHANGED_BY in old:
+                return {rollout.CHANGED_BY: old[rollout.CHANGED_BY]}
+            return {}
 
         def number(new_hash: str) -> str:
             if new_hash == old.get(rollout.SPEC_HASH):
@@ -297,9 +303,9 @@ class ReleaseRun:
         async def step() -> None:
             if not await self._resources.are_applied([deployment]):
                 return
-            is_reverted = any(one.name == name for one in self._drifts)
+            is_reverted = any(drift.name == name for drift in self._drifts)
             await self._revert_drift([deployment])
-            if is_reverted or all(one.name != name for one in self._plan.drifts):
+            if is_reverted or all(drift.name != name for drift in self._plan.drifts):
                 await self._steps.run(partial(self._roll_out, name, is_reverted))
 
         return self._steps.add("rollout", step(), deployment)
