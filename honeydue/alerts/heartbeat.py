@@ -186,7 +186,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
         hosts=sorted(set(settings.hosts) - set(args.parked)),
         deployments=sorted([*deployments, REDIS.name] if has_redis else deployments),
         urls=sorted(
-            astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked
+            astuple(check) for check in checks if urlsplit(check.url).hostname not in args.parked
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
         has_redis_standby=settings.has_redis_standby,

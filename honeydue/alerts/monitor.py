@@ -224,7 +224,7 @@ class Monitor:
     def _jobs(self, now: datetime) -> Iterable[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()
         cron_jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/cronjobs").values()
-        return filter(None, (health.job_problem(one, jobs, now) for one in cron_jobs))
+        return filter(None, (health.job_problem(cron_job, jobs, now) for cron_job in cron_jobs))
 
     def _disks_and_expiries(self, now: datetime) -> Iterator[Problem]:
         yield from health.expiring(map(health.Expiry._make, self._config.expiries), now)

@@ -111,7 +111,7 @@ def _is_active(cluster: Cluster, own: Job, report: Report, pods: Sequence[Pod]) 
     The pod's phase does not show this: it stays Pending while init containers run the steps.
     """
     if pods:
-        return any(state_of(one).running for pod in pods for one in container_statuses(pod))
+        return any(state_of(status).running for pod in pods for status in container_statuses(pod))
     others = [job for job in cluster.all(Job) if label(filled(job.spec).template) == DATABASE]
     is_busy = any(name_of(job) != name_of(own) and filled(job.status).active for job in others)
     if is_busy:

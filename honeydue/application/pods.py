@@ -166,7 +166,9 @@ def merged(base: Any, patch: Any) -> Any:
 def _merged_by_name(base: list[Any], patch: list[Any]) -> list[Any]:
     names = {item["name"] for item in base}
     # One volume may be mounted at several paths, so a mount is always added.
-    changes = {one["name"]: one for one in patch if one["name"] in names and "mountPath" not in one}
+    changes = {
+        item["name"]: item for item in patch if item["name"] in names and "mountPath" not in item
+    }
     kept = [merged(item, changes.get(item["name"], {})) for item in base]
     return kept + [item for item in patch if changes.get(item["name"]) is not item]
 

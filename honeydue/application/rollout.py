@@ -109,7 +109,11 @@ def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
     The numbers come from this project's release history, not from `kubectl rollout history`.
     A Deployment that has not yet replaced all of its old pods is ignored.
     """
-    numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
+    numbers = {
+        annotation(deployment, CHANGED_BY)
+        for deployment in deployments
+        if _has_replaced_its_pods(deployment)
+    }
     return {int(number) for number in numbers if number.isdecimal()}
 
 
@@ -148,9 +152,9 @@ def start_all_pods(cluster: Cluster, live: Deployment) -> None:
     with suppress(OpsError):  # Best effort: the rollout also completes without this.
         candidates = replica_sets(cluster, name_of(live))
         desired = candidates.pop() if candidates else None
-        serving = [one for one in candidates if filled(one.spec).replicas]
+        serving = [replica_set for replica_set in candidates if filled(replica_set.spec).replicas]
         # Kubernetes scales down the oldest ReplicaSet first, so it must not be the serving one.
-        if not desired or any(created(one) <= created(desired) for one in serving):
+        if not desired or any(created(replica_set) <= created(desired) for replica_set in serving):
             return
         if filled(filled(desired.spec).template).spec == spec.template.spec:
             cluster.patch(ReplicaSet, name_of(desired), spec={"replicas": spec.replicas})
@@ -179,16 +183,20 @@ def new_and_old_pods(
     pods = cluster.all(Pod, labels={NAME: name}, with_ended=with_ended)
     new: list[Pod] = []
     old: list[Pod] = []
-    for one in replica_sets(cluster, name):
-        (new if _is_current(one, deployment) else old).extend(pods_of(one, pods))
+    for replica_set in replica_sets(cluster, name):
+        (new if _is_current(replica_set, deployment) else old).extend(pods_of(replica_set, pods))
     return new, old
 
 
 def template_hash(cluster: Cluster, name: str) -> str:
     """Return the label value of the pods with a Deployment's current template, or ""."""
     deployment = cluster.get(Deployment, name)
-    current = (one for one in replica_sets(cluster, name) if _is_current(one, deployment))
-    return next((label(one, TEMPLATE_HASH) for one in current), "")
+    current = (
+        replica_set
+        for replica_set in replica_sets(cluster, name)
+        if _is_current(replica_set, deployment)
+    )
+    return next((label(replica_set, TEMPLATE_HASH) for replica_set in current), "")
 
 
 def _is_current(replica_set: ReplicaSet, deployment: Deployment) -> bool:
@@ -298,9 +306,9 @@ class _NewPods:
 
     def _read(self, deployment: Deployment) -> Objects:
         candidates = replica_sets(self._cluster, self._name)
-        newest = [one for one in candidates if _is_current(one, deployment)]
+        newest = [replica_set for replica_set in candidates if _is_current(replica_set, deployment)]
         listed = self._cluster.all(Pod, labels={NAME: self._name})
-        pods = [pod for one in newest for pod in pods_of(one, listed)]
+        pods = [pod for replica_set in newest for pod in pods_of(replica_set, listed)]
         if all(is_true(pod, "Ready") for pod in pods):
             return Objects(replica_sets=newest, pods=pods)
         nodes = self._cluster.all(Node)

@@ -152,7 +152,9 @@ class Cloudflare:
         with self._request("list origin certificates"):
             found = self._sdk.origin_ca_certificates.list(zone_id=self._zone, per_page=50)
             # The SDK's model does not declare `revoked_at`.
-            return [one for one in found if not getattr(one, "revoked_at", None)]
+            return [
+                certificate for certificate in found if not getattr(certificate, "revoked_at", None)
+            ]
 
     def missing_permissions(self) -> list[str]:
         """Return the permissions that the API token is missing, without changing anything.

@@ -293,7 +293,9 @@ class _Pod:
             if label(self.pod, "k8s-app") == "kube-dns":  # It waits for its node to return.
                 return None
             return self._explain(_SCHEDULING_RULES, "Pending", scheduled.message or "", "")
-        status = next((one for one in container_statuses(self.pod) if not one.ready), None)
+        status = next(
+            (container for container in container_statuses(self.pod) if not container.ready), None
+        )
         if not status:
             return self._restarting()
         state = state_of(status)
@@ -420,9 +422,13 @@ def _replicaset(replicaset: ReplicaSet) -> Finding | None:
 
 def is_in_canary(deployment: Deployment) -> bool:
     """Return True if a deploy paused this Deployment to test a canary, and has not resumed it."""
-    ours = [one for one in metadata(deployment).managedFields or () if one.manager == CLIENT_NAME]
+    ours = [
+        writer
+        for writer in metadata(deployment).managedFields or ()
+        if writer.manager == CLIENT_NAME
+    ]
     return bool(filled(deployment.spec).paused) and "f:paused" in str(
-        [one.fieldsV1 for one in ours]
+        [writer.fieldsV1 for writer in ours]
     )
 
 

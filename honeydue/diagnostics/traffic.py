@@ -49,7 +49,7 @@ def read(cluster: Cluster, seconds: float) -> AccessLog:
     paths = [f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}" for pod in pods]
     responses = map_concurrently(partial(cluster.try_request, "GET"), paths)
     logs = [response.text for response in responses if response.ok]
-    logged = [one for log in logs for one in requests.read_access_log(log)]
+    logged = [request for log in logs for request in requests.read_access_log(log)]
     return AccessLog(logged, 0 < len(logs) == len(responses), bool(logs))
 
 

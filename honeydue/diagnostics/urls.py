@@ -72,8 +72,8 @@ def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlResult]:
     """Request all URLs concurrently, and retry failures for up to `timeout` seconds."""
     deadline = time.monotonic() + timeout
 
-    def retry_until_healthy(one: UrlCheck) -> UrlResult:
-        while (result := _request(one)).error and time.monotonic() < deadline:
+    def retry_until_healthy(url_check: UrlCheck) -> UrlResult:
+        while (result := _request(url_check)).error and time.monotonic() < deadline:
             time.sleep(_PAUSE)
         return result
 
@@ -93,28 +93,37 @@ def client() -> httpx.Client:
     )
 
 
-def _request(one: UrlCheck) -> UrlResult:
+def _request(url_check: UrlCheck) -> UrlResult:
     began = time.monotonic()
     responses: list[httpx.Response] = []
     try:
         with client() as user:
             user.event_hooks["response"].append(responses.append)
-            response = user.get(one.url, follow_redirects=not one.is_required)
+            response = user.get(url_check.url, follow_redirects=not url_check.is_required)
     except httpx.HTTPError as error:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
         cause = _cause(error, is_redirected=bool(responses))
         return UrlResult(
-            one.service_name, one.url, 0, time.monotonic() - began, cause, connected=connected
+            url_check.service_name,
+            url_check.url,
+            0,
+            time.monotonic() - began,
+            cause,
+            connected=connected,
         )
-    result = UrlResult(one.service_name, one.url, response.status_code, time.monotonic() - began)
+    result = UrlResult(
+        url_check.service_name, url_check.url, response.status_code, time.monotonic() - began
+    )
     first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
         return replace(result, blocked=blocked)
-    failure = health.url_failure(first, result.status, one.expected, one.needs_a_password)
+    failure = health.url_failure(
+        first, result.status, url_check.expected, url_check.needs_a_password
+    )
     if failure or response.is_success:
         return replace(result, error=failure)
-    if one.is_required:
+    if url_check.is_required:
         result = replace(result, blocked=f"a Traefik middleware may have returned its {first}")
     return replace(result, status=first, by_middleware=True)
 

@@ -147,7 +147,7 @@ class Trial:
 
     def _warm(self, requests: Sequence[Request]) -> list[Request]:
         since = self.since + timedelta(seconds=WARM_UP_SECONDS)
-        return [one for one in requests if one.at >= since]
+        return [request for request in requests if request.at >= since]
 
     @property
     def _p_of_its_share(self) -> float:
@@ -186,7 +186,9 @@ def _compare(
 ) -> float:
     """Return the p-value for the canary having more of this outcome, or 1 if it is negligible."""
     unrelated = _unrelated(outcome, new, old)
-    new, old = ([one for one in side if one.endpoint not in unrelated] for side in (new, old))
+    new, old = (
+        [request for request in side if request.endpoint not in unrelated] for side in (new, old)
+    )
     own, other = Counts.of(new, outcome), Counts.of(old, outcome)
     # A fix may turn failures into slow or refused requests, so these must be at the cost of `ok`.
     is_harmful = outcome == "failed" or Counts.of(new, "ok").rate < Counts.of(old, "ok").rate - 0.1
@@ -199,7 +201,11 @@ def _unrelated(outcome: Outcome, new: Sequence[Request], old: Sequence[Request])
     These are the endpoints at which the old pods always have it, because a regular client can be in
     step with the round robin. Old pages also request assets that a new build has renamed.
     """
-    counts = Counter(one.endpoint for one in old)
-    always = counts.keys() - {one.endpoint for one in old if one.outcome != outcome}
-    assets = {one.endpoint for one in new if outcome == "refused" and one.path.endswith(_ASSETS)}
+    counts = Counter(request.endpoint for request in old)
+    always = counts.keys() - {request.endpoint for request in old if request.outcome != outcome}
+    assets = {
+        request.endpoint
+        for request in new
+        if outcome == "refused" and request.path.endswith(_ASSETS)
+    }
     return {endpoint for endpoint in always if counts[endpoint] >= 3} | assets

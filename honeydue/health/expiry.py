@@ -22,11 +22,11 @@ class Expiry(NamedTuple):
 
 def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
     """Yield a warning for each item that has expired, or will within the NOTICE period."""
-    for one in expiries:
-        left = date.fromisoformat(one.day) - now.date()
+    for expiry in expiries:
+        left = date.fromisoformat(expiry.day) - now.date()
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
-            yield Problem(one.about, symptom, f"its expiry date is {one.day}", one.fix)
+            yield Problem(expiry.about, symptom, f"its expiry date is {expiry.day}", expiry.fix)
 
 
 def end_of_life(minor: int, known: Mapping[str, str]) -> date:

@@ -94,8 +94,10 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
 
 
 def _recent_warnings(node: str, events: Iterable[Json], now: datetime) -> Iterator[Problem]:
-    own = [one for one in events if one["involvedObject"].get("name") == node]
-    times = sorted((one["lastTimestamp"], one["reason"]) for one in own if one.get("lastTimestamp"))
+    own = [event for event in events if event["involvedObject"].get("name") == node]
+    times = sorted(
+        (event["lastTimestamp"], event["reason"]) for event in own if event.get("lastTimestamp")
+    )
     latest = {reason: datetime.fromisoformat(time) for time, reason in times}
     for reason in latest.keys() & _NODE_EVENTS.keys():
         lifetime, problem_on = _NODE_EVENTS[reason]

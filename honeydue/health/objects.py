@@ -11,7 +11,9 @@ Json = Mapping[str, Any]
 
 def has_condition(item: Json, kind: str) -> bool:
     conditions = item.get("status", {}).get("conditions") or ()
-    return any((one["type"], one["status"]) == (kind, "True") for one in conditions)
+    return any(
+        (condition["type"], condition["status"]) == (kind, "True") for condition in conditions
+    )
 
 
 def service_of(item: Json) -> str:
@@ -25,5 +27,7 @@ def created(item: Json) -> datetime:
 def last_edited(item: Json) -> datetime:
     """Return when a Kubernetes object was last modified, ignoring status updates."""
     writers = item["metadata"].get("managedFields") or ()
-    times = [one["time"] for one in writers if one.get("time") and not one.get("subresource")]
+    times = [
+        writer["time"] for writer in writers if writer.get("time") and not writer.get("subresource")
+    ]
     return max([created(item), *map(datetime.fromisoformat, times)])

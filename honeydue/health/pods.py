@@ -37,7 +37,7 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
     if exit_count(pod) <= earlier_exits:
         return ""
     exits = filter(None, map(_last_exit, _containers(pod)))
-    last = max(exits, key=lambda one: one.get("finishedAt") or "")
+    last = max(exits, key=lambda termination: termination.get("finishedAt") or "")
     if last.get("reason") == "OOMKilled":
         return "was OOM-killed"
     return f"exited with code {last['exitCode']}"

@@ -199,11 +199,13 @@ def long_polls(requests: Collection[Request]) -> set[str]:
     after LONG_POLL_SECONDS or more, and at most half are cancelled. If most endpoints qualify, the
     service is slow, and none does.
     """
-    totals = Counter(one.endpoint for one in requests)
+    totals = Counter(request.endpoint for request in requests)
     held = Counter(
-        one.endpoint for one in requests if one.has_succeeded and one.seconds >= LONG_POLL_SECONDS
+        request.endpoint
+        for request in requests
+        if request.has_succeeded and request.seconds >= LONG_POLL_SECONDS
     )
-    cancelled = Counter(one.endpoint for one in requests if one.was_cancelled)
+    cancelled = Counter(request.endpoint for request in requests if request.was_cancelled)
     found = {name for name in held if 2 * cancelled[name] <= totals[name] <= 4 * held[name]}
     return found if 2 * len(found) <= len(totals) else set()
 
@@ -211,19 +213,23 @@ def long_polls(requests: Collection[Request]) -> set[str]:
 def with_long_polls(requests: Iterable[Request], endpoints: Container[str]) -> list[Request]:
     """Classify these endpoints' requests as streams, which a client may cancel at any time."""
     classified = []
-    for one in requests:
-        if one.endpoint not in endpoints:
-            classified.append(one)
-        elif not one.was_cancelled:
-            outcome = "ok" if one.has_succeeded else one.outcome
-            classified.append(replace(one, outcome=outcome, is_stream=True))
+    for request in requests:
+        if request.endpoint not in endpoints:
+            classified.append(request)
+        elif not request.was_cancelled:
+            outcome = "ok" if request.has_succeeded else request.outcome
+            classified.append(replace(request, outcome=outcome, is_stream=True))
     return classified
 
 
 def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request]:
     """Return the requests that these pods served, excluding earlier pods with the same IP."""
     since = {pod["status"].get("podIP"): created(pod) for pod in without_ended(pods)}
-    return [one for one in requests if one.address in since and one.at >= since[one.address]]
+    return [
+        request
+        for request in requests
+        if request.address in since and request.at >= since[request.address]
+    ]
 
 
 class Counts(NamedTuple):
@@ -234,7 +240,7 @@ class Counts(NamedTuple):
 
     @staticmethod
     def of(requests: Collection[Request], outcome: Outcome = "failed") -> Counts:
-        return Counts(sum(one.outcome == outcome for one in requests), len(requests))
+        return Counts(sum(request.outcome == outcome for request in requests), len(requests))
 
     @property
     def rate(self) -> float:
@@ -249,7 +255,7 @@ def describe(requests: Collection[Request]) -> str:
     """Say what was seen, such as `214 requests: 0 failed, 2 slow`."""
     if not requests:
         return "no completed requests"
-    counts = Counter(one.outcome for one in requests)
+    counts = Counter(request.outcome for request in requests)
     total = "1 request" if len(requests) == 1 else f"{len(requests):,} requests"
     refused = f", {counts['refused']:,} refused" if counts["refused"] else ""
     return f"{total}: {counts['failed']:,} failed, {counts['slow']:,} slow{refused}"

@@ -87,7 +87,10 @@ def last_log_lines(cluster: Cluster) -> str:
         return "K3s has not started the Helm job for Traefik"
     newest = name_of(max(pods, key=created))
     # The container may have just restarted, so read its previous log too.
-    logs = [cluster.log(newest, SYSTEM, tailLines=20, previous=one) for one in ("true", "false")]
+    logs = [
+        cluster.log(newest, SYSTEM, tailLines=20, previous=previous)
+        for previous in ("true", "false")
+    ]
     _, marker, message = "".join(logs).rpartition("Error: ")
     message = " ".join(line for line in message.splitlines() if not line.startswith("+ "))
     return f"the Helm job failed: {message}" if marker else "the Helm job has not finished"

@@ -65,7 +65,7 @@ def deploy_errors(declared: Services) -> Iterator[Error]:
     token = "/run/secrets/kubernetes.io/serviceaccount"
     for service in declared.values():
         for path in service.files if service.reads_pods else ():
-            if any(services.is_under(one, path) for one in (token, f"/var{token}")):
+            if any(services.is_under(token_path, path) for token_path in (token, f"/var{token}")):
                 cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
                 fix = Advice("use a different path, such as /etc/secrets, or mount single files")
                 yield ("services", service.name, "files", path), cause, fix

@@ -320,14 +320,16 @@ def is_foreign(writer: Manifest) -> bool:
 
 def _fields_we_patched(live: Manifest) -> set[str]:
     """Return the `spec` fields that this program set directly, bypassing Pulumi's provider."""
-    ours = [one for one in writers(live) if one["manager"] == CLIENT_NAME]
-    return {f"spec.{key[2:]}" for one in ours for key in one["fieldsV1"].get("f:spec", ())}
+    ours = [writer for writer in writers(live) if writer["manager"] == CLIENT_NAME]
+    return {f"spec.{key[2:]}" for writer in ours for key in writer["fieldsV1"].get("f:spec", ())}
 
 
 def _we_wrote_last(live: Manifest) -> bool:
     """Return True if this program was the last client to write the Kubernetes object's spec."""
-    entries = [one for one in writers(live) if one["manager"] == FIELD_OWNER or is_foreign(one)]
-    times = {one["manager"]: one.get("time") or "" for one in entries}
+    entries = [
+        writer for writer in writers(live) if writer["manager"] == FIELD_OWNER or is_foreign(writer)
+    ]
+    times = {writer["manager"]: writer.get("time") or "" for writer in entries}
     ours = max(times.pop(FIELD_OWNER, ""), times.pop(CLIENT_NAME, ""))
     times.pop("kubectl-rollout", None)  # `rollout restart` is not drift.
     return all(time < ours for time in times.values())

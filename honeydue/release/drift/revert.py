@@ -81,11 +81,13 @@ def restore(cluster: Cluster, drifts: Sequence[Drift]) -> None:
 @waiting_for("the cluster")
 def workloads(cluster: Cluster) -> list[Deployment | CronJob]:
     kinds: list[Any] = [Deployment, CronJob]
-    return [one for listed in map_concurrently(cluster.all, kinds) for one in listed]
+    return [workload for listed in map_concurrently(cluster.all, kinds) for workload in listed]
 
 
 def generations(listed: Sequence[Deployment | CronJob]) -> Generations:
-    return {(type(one), name_of(one)): metadata(one).generation for one in listed}
+    return {
+        (type(workload), name_of(workload)): metadata(workload).generation for workload in listed
+    }
 
 
 def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
@@ -108,7 +110,9 @@ def delete_left_over(
     Objects whose (kind, name) is in `declared` are kept.
     """
     left_over = [drift for drift in drifts if not drift.manifest]
-    restore(cluster, [one for one in left_over if (one.kind, name_in(one.live)) not in declared])
+    restore(
+        cluster, [drift for drift in left_over if (drift.kind, name_in(drift.live)) not in declared]
+    )
 
 
 def _restore(cluster: Cluster, drift: Drift) -> None:

@@ -131,7 +131,7 @@ class History(Stored):
     """
 
     def revision(self, number: int) -> Revision:
-        return next(one for one in reversed(self.revisions) if one.number == number)
+        return next(revision for revision in reversed(self.revisions) if revision.number == number)
 
     def source_of(self, revision: Revision) -> Revision:
         """Return the deploy whose code this revision runs: itself, unless it is a restore."""
@@ -146,7 +146,11 @@ class History(Stored):
     @property
     def targets(self) -> list[Revision]:
         """The possible rollback targets: successful revisions whose settings are still stored."""
-        return [one for one in self.revisions if one.release in self.releases and one.has_succeeded]
+        return [
+            revision
+            for revision in self.revisions
+            if revision.release in self.releases and revision.has_succeeded
+        ]
 
     @property
     def is_full(self) -> bool:
@@ -157,21 +161,26 @@ class History(Stored):
     def deployed(self) -> Revision | None:
         """The last revision that deployed a release successfully."""
         newest_first = reversed(self.revisions)
-        return next((one for one in newest_first if one.release and one.has_succeeded), None)
+        return next(
+            (revision for revision in newest_first if revision.release and revision.has_succeeded),
+            None,
+        )
 
     @property
     def unfinished(self) -> list[Revision]:
         """The deploys and rollbacks since the last successful one: failed, killed or running."""
         since = self.deployed.number if self.deployed else 0
-        return [one for one in self.revisions if one.number > since and one.release]
+        return [
+            revision for revision in self.revisions if revision.number > since and revision.release
+        ]
 
     @property
     def attempts(self) -> list[Revision]:
         """The runs of any kind since the last complete one. They include `unfinished`."""
-        complete = (one for one in reversed(self.revisions) if one.has_succeeded)
-        since = next((one.number for one in complete if one.action != "targeted"), 0)
-        later = [one for one in self.revisions if one.number > since and not one.has_succeeded]
-        return [*(one for one in self.unfinished if one.number < since), *later]
+        complete = (run for run in reversed(self.revisions) if run.has_succeeded)
+        since = next((run.number for run in complete if run.action != "targeted"), 0)
+        later = [run for run in self.revisions if run.number > since and not run.has_succeeded]
+        return [*(run for run in self.unfinished if run.number < since), *later]
 
     @property
     def interrupted_rebuild(self) -> Revision | None:
@@ -190,7 +199,7 @@ class History(Stored):
     def failures(self) -> dict[int | None, Revision]:
         """The releases that `attempts` have proved unable to run: the last such run, by key."""
         deployed = self.deployed.release if self.deployed else None
-        return {one.release or deployed: one for one in self.attempts if one.cause == "release"}
+        return {run.release or deployed: run for run in self.attempts if run.cause == "release"}
 
     @property
     def intended(self) -> Revision | None:
@@ -199,8 +208,8 @@ class History(Stored):
         It is the operator's unfinished rollback, unless its release has proved unable to run.
         Otherwise it is the deployed revision.
         """
-        rollbacks = (one for one in reversed(self.unfinished) if one.action == "rollback")
-        return next((one for one in rollbacks if one.release not in self.failures), self.deployed)
+        rollbacks = (run for run in reversed(self.unfinished) if run.action == "rollback")
+        return next((run for run in rollbacks if run.release not in self.failures), self.deployed)
 
     @property
     def intended_release(self) -> Release | None:
@@ -212,7 +221,10 @@ class History(Stored):
 
         These are the last successful deploy, and later failed ones that partly rolled out.
         """
-        return [*self.targets[-1:], *(one for one in self.unfinished if one.went_live)]
+        return [
+            *self.targets[-1:],
+            *(revision for revision in self.unfinished if revision.went_live),
+        ]
 
     @property
     def current(self) -> Release | None:
@@ -253,7 +265,9 @@ class History(Stored):
 
     def releases_of(self, revisions: Iterable[Revision]) -> list[Release]:
         """Return the releases of these revisions, skipping any that have been pruned."""
-        return [self.release_of(one) for one in revisions if one.release in self.releases]
+        return [
+            self.release_of(revision) for revision in revisions if revision.release in self.releases
+        ]
 
     def config_of(self, release: Release) -> dict[str, Any]:
         """Return a full stack config: this release's settings plus the current infrastructure's."""
@@ -313,7 +327,7 @@ class History(Stored):
         The flag means that at least one service was rolled out, although the deploy did not
         complete. `numbers` are revision numbers.
         """
-        unfinished = {one.number for one in self.unfinished}
+        unfinished = {revision.number for revision in self.unfinished}
         return self._updated(unfinished.intersection(numbers), went_live=True)
 
     def failed(self, reason: str, cause: Cause, **details: Any) -> History:
@@ -336,8 +350,8 @@ class History(Stored):
 
     def _updated(self, numbers: Collection[int], **fields: Any) -> History:
         revisions = [
-            one.model_copy(update=fields) if one.number in numbers else one
-            for one in self.revisions
+            revision.model_copy(update=fields) if revision.number in numbers else revision
+            for revision in self.revisions
         ]
         return self.model_copy(update={"revisions": revisions})
 
@@ -348,7 +362,7 @@ class History(Stored):
         may have run in production.
         """
         successful = set()
-        failed = {one.release for one in self.unfinished}
+        failed = {revision.release for revision in self.unfinished}
         for revision in reversed(self.revisions):
             if revision.went_live:
                 failed.add(revision.release)
@@ -356,5 +370,7 @@ class History(Stored):
                 successful.add(revision.release)
             if len(successful) == KEPT:
                 break
-        kept = {key: one for key, one in self.releases.items() if key in successful | failed}
+        kept = {
+            key: release for key, release in self.releases.items() if key in successful | failed
+        }
         return self.model_copy(update={"releases": kept})

@@ -91,7 +91,10 @@ class Release(Stored):
             settings=release_settings.release_of(settings.config),
             commits={name: str(build.commit) for name, build in builds.items()},
             digests={key: known[key] for key in keys.values() if key in known},
-            images={one.name: one.image or built[one.image_service] for one in declared.values()},
+            images={
+                service.name: service.image or built[service.image_service]
+                for service in declared.values()
+            },
             pods=pods,
             routes=_routes(settings),
             admin_emails=[*settings.dns.admin_emails],

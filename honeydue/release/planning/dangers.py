@@ -126,11 +126,11 @@ def missed_changes(
 
 def _reverts(old: Any, current: Any, new: Any) -> bool:
     """Return True if `new` undoes the change from `old` to `current`, even for one list item."""
-    if all(isinstance(one, list) for one in (old or [], current, new)):
+    if all(isinstance(value, list) for value in (old or [], current, new)):
         changed = [
-            one for one in (*(old or ()), *current) if (one in (old or ())) != (one in current)
+            item for item in (*(old or ()), *current) if (item in (old or ())) != (item in current)
         ]
-        return any((one in new) != (one in current) for one in changed)
+        return any((item in new) != (item in current) for item in changed)
     return as_text(new) == as_text(old) != as_text(current)
 
 
@@ -228,7 +228,9 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
     auth password as soon as the Secret is updated. Undoing that change would make the old password
     valid again.
     """
-    names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
+    names = {
+        name for service in plan.settings.services.values() for name in service.middleware_secrets
+    }
     passwords = tuple(f"{SECRETS}.{name}" for name in names)
     for revision in plan.history.unfinished:
         yield from _returning_secrets(plan, revision, passwords)
@@ -236,8 +238,10 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
 
 def _returning_secrets(plan: Plan, live: Revision, paths: tuple[str, ...]) -> Iterator[Danger]:
     history = plan.history
-    used = (one for one in history.revisions if one.has_succeeded or one.went_live)
-    earlier = history.releases_of(one for one in used if one.number < live.number)
+    used = (
+        revision for revision in history.revisions if revision.has_succeeded or revision.went_live
+    )
+    earlier = history.releases_of(revision for revision in used if revision.number < live.number)
     for path, new in _new_values(history.release_of(live).settings, plan.release.settings):
         if path.startswith(paths) and any(
             changes.value(old.settings, path) == new for old in earlier
@@ -264,8 +268,10 @@ def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
             DangerKind.OTHER_DATABASE,
             f"the database will change from {old.database} to {new.database or 'none'}",
         )
-    old_direct, new_direct = (changes.value(one.settings, DIRECT_HOST) for one in (old, new))
-    old_server, new_server = (one.database.partition("/")[0] for one in (old, new))
+    old_direct, new_direct = (
+        changes.value(release.settings, DIRECT_HOST) for release in (old, new)
+    )
+    old_server, new_server = (release.database.partition("/")[0] for release in (old, new))
     if old_direct and new_direct and (old_direct == new_direct) != (old_server == new_server):
         yield Danger(
             DangerKind.SPLIT_DATABASE,

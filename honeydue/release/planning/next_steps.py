@@ -156,7 +156,7 @@ def _is_dependency(situation: Situation, finding: Finding) -> bool:
 
 
 def _may_have_drifted(situation: Situation, service: str) -> bool:
-    return any(one.name == service or one.kind not in WORKLOADS for one in situation.drifts)
+    return any(drift.name == service or drift.kind not in WORKLOADS for drift in situation.drifts)
 
 
 def _can_resume(revision: Revision) -> bool:
@@ -167,7 +167,7 @@ def _replaces_pods(history: History, revisions: Sequence[Revision], name: str) -
     """Return True if one of these revisions has other pods for this service than the deployed."""
     deployed = history.current
     releases = history.releases_of(revisions)
-    return bool(deployed and any(one.replaces_pods_of(deployed, name) for one in releases))
+    return bool(deployed and any(release.replaces_pods_of(deployed, name) for release in releases))
 
 
 # What to do about it
@@ -263,7 +263,9 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
     if not history.deployed or history.deployed.action == "rollback":
         return None
     # A later revision of the same release has changed nothing that a rollback would undo.
-    same = takewhile(lambda one: one.release == history.targets[-1].release, history.targets[::-1])
+    same = takewhile(
+        lambda revision: revision.release == history.targets[-1].release, history.targets[::-1]
+    )
     deploy = history.source_of([*same][-1])
     previous = restore.earlier(history, history.deployed)[:1]
     if not previous or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
@@ -294,7 +296,7 @@ def _besides_a_restore(history: History) -> Iterator[Step]:
     for last in history.unfinished[-1:]:
         if not last.rollback_to and last.cause != "release":
             yield Step(f"or rerun the {last.action} to resume it")
-    if sum(bool(one.rollback_to) for one in history.attempts) > 1:
+    if sum(bool(run.rollback_to) for run in history.attempts) > 1:
         yield Step("if it keeps failing, roll back to another revision", suggest.ops("releases"))
 
 
@@ -377,13 +379,13 @@ def safer_steps(
             others = _from_file(situation, plan, command)
         else:
             others = code_only_steps(plan, situation.lost_images)
-        steps += (one for one in others if {danger.text for danger in found} - {*one.dangers})
+        steps += (step for step in others if {danger.text for danger in found} - {*step.dangers})
     return [*dict.fromkeys(steps)]
 
 
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
     """Offer a deploy that keeps a manual scaling or pause, because a restore ignores the file."""
-    for drift in (one for one in plan.reverted_changes if one.adoption):
+    for drift in (drift for drift in plan.reverted_changes if drift.adoption):
         command = f"{drift.adoption} && {suggest.ops('deploy --settings-only')}"
         step = Step(f"to keep {drift.name} {drift.kept_state}", command)
         yield from _deploying(situation, step, {**drift.setting}).steps
@@ -395,7 +397,9 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
     assert plan.target
     # If a finished deploy changed only settings, the faulty code may be older.
     older = [] if history.unfinished else restore.earlier(history, plan.target)
-    target = next((one for one in (plan.target, *older) if one.images != live.images), None)
+    target = next(
+        (revision for revision in (plan.target, *older) if revision.images != live.images), None
+    )
     if not target:
         if not history.release_of(live).is_like(plan.release):
             purpose = "to fix forward, correct the faulty setting in the stack file, then"
@@ -426,8 +430,8 @@ def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]
 def _failed_restore(history: History) -> Revision | None:
     """Return the last run in which a restored release, or the deployed one, was unable to run."""
     deployed = history.targets[-1].release
-    failed = [one for key, one in history.failures.items() if one.rollback_to or key == deployed]
-    return max(failed, key=lambda one: one.number, default=None)
+    failed = [run for key, run in history.failures.items() if run.rollback_to or key == deployed]
+    return max(failed, key=lambda run: run.number, default=None)
 
 
 def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
@@ -444,7 +448,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
     others = [intended, *([] if migrations else restore.earlier(history, target))]
-    for other in [one for one in others if one.release not in history.failures][:1]:
+    for other in [revision for revision in others if revision.release not in history.failures][:1]:
         yield from _rollback(situation, other, f"to return to {other}")
     yield from _migrated_release(situation, failed)
     yield from _rollback(situation, target, "if an outage, such as the database's, was the cause")
@@ -459,17 +463,19 @@ def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
     """Offer the failed deploy that migrated, if only a service other than the broken one failed."""
     history = situation.history
-    for one in [one for one in history.unfinished if one.migrations and one.went_live][-1:]:
-        if one.failed_service not in one.images.keys() - {failed.failed_service}:
+    for revision in [
+        revision for revision in history.unfinished if revision.migrations and revision.went_live
+    ][-1:]:
+        if revision.failed_service not in revision.images.keys() - {failed.failed_service}:
             return
-        release, file = history.release_of(one), situation.file or history.config
+        release, file = history.release_of(revision), situation.file or history.config
         change = restore.code_to_set(file, release.settings)
-        change[f"{SERVICES}.{one.failed_service}.replicas"] = 0
+        change[f"{SERVICES}.{revision.failed_service}.replicas"] = 0
         edited = replace(situation, file=changes.applied(file, change))
         if plan := _plan_of_the_file(edited, release):
-            deploy = suggest.ops(f"deploy {one.commit or '--settings-only'}")
+            deploy = suggest.ops(f"deploy {revision.commit or '--settings-only'}")
             change.pop(changes.RELEASE, None)
-            purpose = f"to run {one}, which migrated the database, without its {one.failed_service}"
+            purpose = f"to run {revision}, which migrated the database, without its {revision.failed_service}"
             line = " && ".join([*restore.config_commands(change), deploy])
             yield _with_consent(plan, purpose, line)
 
@@ -481,17 +487,21 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
     the migration. If `target` was itself a restore, older migrations may be at fault too, but
     their backup loses more.
     """
-    first = [*{str(one.images): one for one in reversed(migrations)}.values()]
-    first.sort(key=lambda one: one.number)
-    newer = [one for one in first if one.number > target.number]
-    for one in {one.number: one for one in (*newer[:1], *first[:1])}.values():
-        purpose = f"to restore a backup from before {one}, and lose all later writes, choose one"
+    first = [*{str(revision.images): revision for revision in reversed(migrations)}.values()]
+    first.sort(key=lambda revision: revision.number)
+    newer = [revision for revision in first if revision.number > target.number]
+    for revision in {revision.number: revision for revision in (*newer[:1], *first[:1])}.values():
+        purpose = (
+            f"to restore a backup from before {revision}, and lose all later writes, choose one"
+        )
         command = "database"
-        if one.backup:
-            time = one.time[:16].replace("T", " ")
-            purpose = f"to restore the backup before {one}, and lose all writes since {time} UTC"
-            name = shlex.quote(f"{one.database.partition('/')[2]}_before_{one.number}")
-            command = f"database restore {one.backup} {name}"
+        if revision.backup:
+            time = revision.time[:16].replace("T", " ")
+            purpose = (
+                f"to restore the backup before {revision}, and lose all writes since {time} UTC"
+            )
+            name = shlex.quote(f"{revision.database.partition('/')[2]}_before_{revision.number}")
+            command = f"database restore {revision.backup} {name}"
         yield Step(purpose, suggest.ops(command))
 
 
@@ -501,8 +511,10 @@ def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step
     A backup that preceded a deploy has the schema of the release before it.
     """
     deploy = suggest.ops("deploy --settings-only --allow-danger")
-    taken_by = next((one.number for one in history.revisions if one.backup == backup), 0)
-    for before in [one for one in history.targets if one.number < taken_by][-1:]:
+    taken_by = next(
+        (revision.number for revision in history.revisions if revision.backup == backup), 0
+    )
+    for before in [revision for revision in history.targets if revision.number < taken_by][-1:]:
         intended = history.intended_release
         code = restore.code_to_set(file, history.release_of(before).settings)
         if code or (intended and intended.images != before.images):

@@ -146,8 +146,8 @@ class Plan:
                 name in old.pods and not is_rendered_alike
             )
 
-        stored = [one for one in revisions if one.release in self.history.releases]
-        return [name for name in templates if any(differs(name, one) for one in stored)]
+        stored = [revision for revision in revisions if revision.release in self.history.releases]
+        return [name for name in templates if any(differs(name, revision) for revision in stored)]
 
     @property
     def migrations(self) -> list[Service]:
@@ -194,7 +194,7 @@ class Plan:
         """The manual changes that this Pulumi run will revert."""
         if not self.reverts_drift:
             return []
-        return [one for one in self.drifts if one.is_manual and not self._is_intended(one)]
+        return [drift for drift in self.drifts if drift.is_manual and not self._is_intended(drift)]
 
     def _is_intended(self, drift: Drift) -> bool:
         """Return True if a manual change in the cluster matches the settings being deployed."""
@@ -212,7 +212,7 @@ class Plan:
     def verify_seconds(self) -> int:
         """How long to watch new pods for crashes and errors. 0 disables this and the canary."""
         is_skipped = self.operation.no_verify or self.operation.action == "rebuild"
-        resets_pods = any(one.kind == "Deployment" for one in self.reverted_changes)
+        resets_pods = any(drift.kind == "Deployment" for drift in self.reverted_changes)
         is_needed = self.deploys or resets_pods
         return self.settings.verify_seconds if is_needed and not is_skipped else 0
 
@@ -220,11 +220,17 @@ class Plan:
     def canaries(self) -> list[str]:
         """The services whose rollouts will pause to test one new pod."""
         # A canary would prolong the time in which users write to two databases.
-        has_same_database = {one.database for one in self.history.live} == {self.release.database}
+        has_same_database = {revision.database for revision in self.history.live} == {
+            self.release.database
+        }
         if not (self.verify_seconds and self._is_new_release and has_same_database):
             return []
         declared = self.settings.services.values()
-        return [one.name for one in declared if one.hosts and one.replicas and not one.singleton]
+        return [
+            service.name
+            for service in declared
+            if service.hosts and service.replicas and not service.singleton
+        ]
 
     @property
     def _is_new_release(self) -> bool:
@@ -236,7 +242,9 @@ class Plan:
 
         A migration can break even the services whose pods are not replaced.
         """
-        return bool(self.migrations) or any(one.migrations for one in self.history.unfinished)
+        return bool(self.migrations) or any(
+            revision.migrations for revision in self.history.unfinished
+        )
 
     @property
     def affected_services(self) -> list[str]:

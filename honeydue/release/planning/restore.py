@@ -20,12 +20,12 @@ from honeydue.release.planning.plan import Plan
 
 def intended(history: History, action: RestoreAction) -> Restore | None:
     """Return the operation that restores `History.intended`, or None if there is none."""
-    if not (one := history.intended):
+    if not (revision := history.intended):
         return None
-    if one.has_succeeded or not one.rollback_to:
-        return Restore(action=action, revision=one.number)
-    settings_from = one.number if one.code_only else None
-    return Restore(action=action, revision=one.rollback_to, settings_from=settings_from)
+    if revision.has_succeeded or not revision.rollback_to:
+        return Restore(action=action, revision=revision.number)
+    settings_from = revision.number if revision.code_only else None
+    return Restore(action=action, revision=revision.rollback_to, settings_from=settings_from)
 
 
 def choose_rollback(
@@ -39,7 +39,7 @@ def choose_rollback(
     if not (operation := intended(history, "rollback")):
         what = "there is nothing to roll back to: no deploy has succeeded"
         raise OpsError(what, suggest.ops("status"))
-    if not wanted and any(one.action == "rollback" for one in history.failures.values()):
+    if not wanted and any(run.action == "rollback" for run in history.failures.values()):
         what = "the release of your last rollback is unable to run, so specify a revision"
         raise OpsError(what, f"to see your options: {suggest.ops('status')}")
     if wanted or not _has_work_to_undo(history):
@@ -52,7 +52,7 @@ def choose_rollback(
 
 def _has_work_to_undo(history: History) -> bool:
     """A failed repair or rebuild of the deployed release leaves nothing for a rollback to undo."""
-    return any(one.release or one.action not in ("repair", "rebuild") for one in history.attempts)
+    return any(run.release or run.action not in ("repair", "rebuild") for run in history.attempts)
 
 
 def earlier(history: History, revision: Revision) -> list[Revision]:
@@ -64,11 +64,11 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
     before = history.source_of(revision).number + revision.code_only
     rejected, commits = {revision.release}, history.rolled_back_commits
     found = []
-    for one in reversed(history.targets):
-        if one.number < before and one.release not in rejected:
-            rejected.add(one.release)
-            if one.status != "rolled-back" and commits.isdisjoint(one.commits.values()):
-                found.append(one)
+    for target in reversed(history.targets):
+        if target.number < before and target.release not in rejected:
+            rejected.add(target.release)
+            if target.status != "rolled-back" and commits.isdisjoint(target.commits.values()):
+                found.append(target)
     return found
 
 
@@ -169,8 +169,14 @@ def later_schema_changes(history: History, target: int, database: str) -> list[R
     took a backup, because their new images may have migrated the database on startup.
     """
     since = history.source_of(history.revision(target)).number
-    later = [one for one in history.revisions if one.number > since and one.database == database]
-    return [one for one in later if one.migrations] or [one for one in later if one.backup]
+    later = [
+        revision
+        for revision in history.revisions
+        if revision.number > since and revision.database == database
+    ]
+    return [revision for revision in later if revision.migrations] or [
+        revision for revision in later if revision.backup
+    ]
 
 
 def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:

@@ -111,7 +111,9 @@ def _steps(plan: Plan) -> Iterator[Line]:
     if plan.restarts:
         is_built = len(plan.release.digests) == len(plan.release.commits)
         condition = "" if is_built else ", if their images or settings change"
-        if not all(one.templates for one in plan.history.live):  # Version 3.0.0 recorded none.
+        if not all(
+            revision.templates for revision in plan.history.live
+        ):  # Version 3.0.0 recorded none.
             condition = ", if their pod templates change"
         yield "restart", ", ".join(plan.restarts) + condition
         yield from _connection_limit(plan)
@@ -182,7 +184,7 @@ def _drift(plan: Plan) -> Iterator[Line]:
 
 
 def _redis(plan: Plan) -> Iterator[Line]:
-    others = {one.database for one in plan.history.live} - {"", plan.release.database}
+    others = {revision.database for revision in plan.history.live} - {"", plan.release.database}
     if others and services.has_redis(plan.settings.services):
         first, *rest = AFTER_A_DATABASE_SWITCH
         yield "database", first
@@ -199,10 +201,10 @@ def _returns_to(plan: Plan) -> Revision | None:
 def _restore(plan: Plan, target: Revision) -> Iterator[Line]:
     for name in sorted(plan.release.commits.keys() - target.images.keys()):
         yield "image", f"{name} will keep its newer image, because {target} has no image for it"
-    for one in plan.history.revisions:
-        if one.number > target.number and one.rerendered and one.has_succeeded:
-            names = ", ".join(one.rerendered)
-            yield "update", f"{names} will keep what {one} changed outside the release"
+    for revision in plan.history.revisions:
+        if revision.number > target.number and revision.rerendered and revision.has_succeeded:
+            names = ", ".join(revision.rerendered)
+            yield "update", f"{names} will keep what {revision} changed outside the release"
     for revision in later_schema_changes(plan.history, target.number, plan.release.database):
         if revision.migrations:
             backup = f"Backup {revision.backup}" if revision.backup else "No backup"

@@ -151,7 +151,9 @@ class _Sample:
         now = time.monotonic()
         with suppress(UnreachableError):
             log = traffic.read(self._cluster, now - self._read_at + 5)  # The set drops the overlap.
-            self._logged.update(one for one in log.requests if one.at >= self.trial.since)
+            self._logged.update(
+                request for request in log.requests if request.at >= self.trial.since
+            )
             self._read_at = now if log.is_complete else self._read_at
             self.was_read |= log.is_readable
             self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
@@ -173,9 +175,13 @@ def _has_a_new_pod(deployment: Deployment) -> bool:
 
 
 def _ready_since(pods: list[Pod]) -> datetime | None:
-    conditions = [one for pod in pods for one in status_of(pod).conditions or ()]
-    ready = [one for one in conditions if (one.type, one.status) == ("Ready", "True")]
-    return min((filled(one.lastTransitionTime) for one in ready), default=None)
+    conditions = [condition for pod in pods for condition in status_of(pod).conditions or ()]
+    ready = [
+        condition
+        for condition in conditions
+        if (condition.type, condition.status) == ("Ready", "True")
+    ]
+    return min((filled(condition.lastTransitionTime) for condition in ready), default=None)
 
 
 def abort(cluster: Cluster, name: str) -> bool:
@@ -188,7 +194,9 @@ def abort(cluster: Cluster, name: str) -> bool:
     *earlier, newest = rollout.replica_sets(cluster, name)
     if not earlier:
         return False
-    stable = max(reversed(earlier), key=lambda one: filled(one.status).readyReplicas or 0)
+    stable = max(
+        reversed(earlier), key=lambda replica_set: filled(replica_set.status).readyReplicas or 0
+    )
     spec = filled(stable.spec).to_dict()
     del spec["template"]["metadata"]["labels"]["pod-template-hash"]
     # The ReplicaSet has a copy of the annotations that the Deployment had at the time.

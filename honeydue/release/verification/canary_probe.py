@@ -51,7 +51,9 @@ class CanaryProbe:
 
     def _send(self, check: UrlCheck) -> None:
         results = urls.check([check] * REQUESTS_PER_STEP)
-        if all(one.by_middleware or one.blocked or not one.connected for one in results):
+        if all(
+            result.by_middleware or result.blocked or not result.connected for result in results
+        ):
             self._stopped.add(check.url)
 
 
@@ -62,4 +64,4 @@ def _serves(request: Request, path: str) -> bool:
 
 def _has_had_its_turn(trial: Trial, path: str) -> bool:
     """Return True if so many requests for the path reached the pods that some were the canary's."""
-    return sum(one.path == path for one in (*trial.new, *trial.old)) * trial.share >= 3
+    return sum(request.path == path for request in (*trial.new, *trial.old)) * trial.share >= 3

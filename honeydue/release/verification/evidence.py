@@ -65,7 +65,9 @@ def how_to_skip(plan: Plan) -> str:
 
 def describe_endpoints(cluster: Cluster, requests: Collection[Request]) -> list[str]:
     """Return lines such as `12 failed: GET /api/tasks/`, most frequent first, without secrets."""
-    counts = Counter((one.outcome, one.endpoint) for one in requests if one.outcome != "ok")
+    counts = Counter(
+        (request.outcome, request.endpoint) for request in requests if request.outcome != "ok"
+    )
     mask = masking(cluster) if counts else str
     lines = [
         f"{count} {outcome}: {mask(endpoint)[:120]}"

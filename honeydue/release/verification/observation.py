@@ -177,7 +177,7 @@ class Verification:
                 service=services[name],
                 period=self._period,
                 baseline=self._baselines[name],
-                urls=[one for one in checks if one.url not in self._failing_urls],
+                urls=[check for check in checks if check.url not in self._failing_urls],
                 anyway=self._anyway,
                 report=report,
                 check=self._check_regularly,
@@ -262,10 +262,16 @@ class Verification:
         public services.
         """
         self._check_pods()
-        self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
+        self._observations = {
+            name: observation
+            for name, observation in self._observations.items()
+            if self._is_new(observation)
+        }
         if self._plan.affects_the_schema or REDIS in self._observations:
             # The migration finished before the first rollout began.
-            starts = filter(None, (one.since for one in self._observations.values()))
+            starts = filter(
+                None, (observation.since for observation in self._observations.values())
+            )
             since = min(starts, default=time.monotonic())
             for name in self._public_services:
                 kept = _Observation(self._template(name), since=since, has_new_pods=False)

@@ -79,7 +79,7 @@ def extra_checks(declared: Services, name: str, hosts: Collection[str]) -> list[
 
 def public_urls(declared: Services) -> list[str]:
     """Return the URLs that the smoke test checks."""
-    return sorted(one.url for one in checks(declared))
+    return sorted(check.url for check in checks(declared))
 
 
 def _check(route: Route, declared: Services) -> UrlCheck:
@@ -109,7 +109,11 @@ def check_urls(
     declared: Services, hosts: Collection[str] | None = None, timeout: float = 0
 ) -> list[UrlResult]:
     """Check the URLs on these hosts (default: all), retrying failures for `timeout` seconds."""
-    own = [one for one in checks(declared) if hosts is None or urlsplit(one.url).hostname in hosts]
+    own = [
+        check
+        for check in checks(declared)
+        if hosts is None or urlsplit(check.url).hostname in hosts
+    ]
     return urls.check(own, timeout=timeout)
 
 
@@ -133,7 +137,9 @@ def run(
     while True:
         results = check_urls(declared, hosts)
         waited = time.monotonic() - began
-        failing = [one for one in results if one.error and waited < _timeout(one, new_hosts)]
+        failing = [
+            result for result in results if result.error and waited < _timeout(result, new_hosts)
+        ]
         if not failing:
             return results
         report(f"smoke test: {failing[0].url}: {failing[0].error}")
