@@ -190,7 +190,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
         has_redis_standby=settings.has_redis_standby,
-        expiries=[*expiries(settings.config, kubeconfigs, suggest.Shell(settings.stack))],
+        expiries=list(expiries(settings.config, kubeconfigs, suggest.Shell(settings.stack))),
         k3s_support=versions.SUPPORTED_UNTIL,
     )
     return json.dumps(asdict(config))

@@ -231,7 +231,7 @@ class Monitor:
         nodes = self._list("/api/v1/nodes").values()
         yield from health.expiring(health.k3s_expiry(nodes, self._config.k3s_support), now)
         events = self._list("/api/v1/namespaces/default/events").values()
-        yield from health.node_warnings(nodes, [*events], now)
+        yield from health.node_warnings(nodes, list(events), now)
 
 
 def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:

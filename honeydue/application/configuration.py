@@ -82,7 +82,7 @@ class Configuration(pulumi.ComponentResource):
         settings = self._args.settings
         texts = {key: text for key, (_, text) in text_files(service).items()}
         names = settings.secrets_of(service)
-        is_shared = service.secrets == ALL and {*names} >= self._args.generated.keys()
+        is_shared = service.secrets == ALL and set(names) >= self._args.generated.keys()
         owner = service.name if settings.database.direct_host else service.service_name
         title = "secrets" if is_shared and not service.database else f"secrets-{owner}"
         return PodConfiguration(
@@ -116,7 +116,9 @@ class Configuration(pulumi.ComponentResource):
         """
         names = self._args.settings.secrets_of(service)
         if names and title not in self._secrets:
-            values: dict[str, pulumi.Input[str]] = {**self._args.settings.secret_values_of(service)}
+            values: dict[str, pulumi.Input[str]] = dict(
+                self._args.settings.secret_values_of(service)
+            )
             values |= self._args.generated
             chosen: pulumi.Output[dict[str, str]] = pulumi.Output.secret(
                 pulumi.Output.all(**{name: values[name] for name in names})

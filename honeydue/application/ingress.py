@@ -107,7 +107,7 @@ class Ingress(pulumi.ComponentResource):
             delete=f"sleep {EDGE_SECONDS}",
             triggers=sorted(name_of(route, tls=tls) for route in ingresses),
             opts=child.merge(
-                pulumi.ResourceOptions(depends_on=[*ingresses.values()] or prerequisites)
+                pulumi.ResourceOptions(depends_on=list(ingresses.values()) or prerequisites)
             ),
         )
         self.register_outputs({})

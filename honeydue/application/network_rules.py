@@ -166,7 +166,7 @@ def _pods_of(name: str) -> LabelSelectorArgsDict:
 
 
 def _any_of(names: Iterable[str]) -> LabelSelectorArgsDict:
-    values = sorted({*names})
+    values = sorted(set(names))
     return {"match_expressions": [{"key": NAME, "operator": "In", "values": values}]}
 
 

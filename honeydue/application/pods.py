@@ -81,7 +81,7 @@ def pod_spec(
         "containers": [_container(service, image, configuration, mounts)],
         "volumes": [volume for volume, _ in mounts],
     }
-    if callees := sorted({*service.calls} - {service.name}):
+    if callees := sorted(set(service.calls) - {service.name}):
         pod["init_containers"] = [_wait_for(callees)]
     if service.reads_pods:
         pod["service_account_name"] = f"{service.service_name}-reads-pods"

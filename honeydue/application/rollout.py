@@ -220,7 +220,7 @@ def probe_failure(cluster: Cluster, pods: Sequence[Pod]) -> str:
 
 def _is_rolled_out(deployment: Deployment) -> bool:
     """Return True if all replicas are updated and available, like `kubectl rollout status`."""
-    return {*_counts(deployment)} == {filled(deployment.spec).replicas}
+    return set(_counts(deployment)) == {filled(deployment.spec).replicas}
 
 
 def wait(

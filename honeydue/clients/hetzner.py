@@ -70,10 +70,10 @@ class Hetzner:
         return {filled(address.name): address for address in addresses}
 
     def server_types(self) -> list[ServerType]:
-        return [*self._read("list server types", self._sdk.server_types.get_all)]
+        return list(self._read("list server types", self._sdk.server_types.get_all))
 
     def ssh_keys(self) -> list[SSHKey]:
-        return [*self._read("list SSH keys", self._sdk.ssh_keys.get_all)]
+        return list(self._read("list SSH keys", self._sdk.ssh_keys.get_all))
 
     def server(self, name: str) -> Server | None:
         return self._read(f"get server {name}", lambda: self._sdk.servers.get_by_name(name))
@@ -103,7 +103,7 @@ class Hetzner:
     def recent_actions(self, server: Server) -> list[Action]:
         """Return the first page of the server's actions, newest first."""
         request = partial(self._sdk.servers.get_actions_list, server, sort=["id:desc"])
-        return [*self._read(f"list the actions of {server.name}", request).actions]
+        return list(self._read(f"list the actions of {server.name}", request).actions)
 
     def pricing(self) -> Mapping[str, Any]:
         """Return the price list as JSON. The SDK has no typed call for it."""

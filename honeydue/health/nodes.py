@@ -78,7 +78,7 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
     problems, unpatched = [], []
     for node in nodes:
         name = node["metadata"]["name"]
-        found = {*_recent_warnings(name, events, now)}
+        found = set(_recent_warnings(name, events, now))
         if has_condition(node, "DiskPressure"):
             found.add(_full_disk(name))
         problems += sorted(found)

@@ -298,8 +298,8 @@ AUDIT_POLICY: Final[Mapping[str, Any]] = {
     "omitStages": ["RequestReceived"],
     "rules": [
         {"level": "None", "nonResourceURLs": ["/healthz*", "/livez*", "/readyz*", "/version"]},
-        {"level": "None", "users": [*_COMPONENTS], "verbs": ["get", "list", "watch"]},
-        {"level": "None", "userGroups": [*_COMPONENT_GROUPS], "verbs": ["get", "list", "watch"]},
+        {"level": "None", "users": list(_COMPONENTS), "verbs": ["get", "list", "watch"]},
+        {"level": "None", "userGroups": list(_COMPONENT_GROUPS), "verbs": ["get", "list", "watch"]},
         {
             "level": "None",
             "resources": [{"group": "coordination.k8s.io", "resources": ["leases"]}],
@@ -313,8 +313,8 @@ AUDIT_POLICY: Final[Mapping[str, Any]] = {
             ],
         },
         # Omit request bodies for components. The objects themselves show what was written.
-        {"level": "Metadata", "users": [*_COMPONENTS]},
-        {"level": "Metadata", "userGroups": [*_COMPONENT_GROUPS]},
+        {"level": "Metadata", "users": list(_COMPONENTS)},
+        {"level": "Metadata", "userGroups": list(_COMPONENT_GROUPS)},
         {"level": "Request", "verbs": ["create", "update", "patch", "delete", "deletecollection"]},
         {"level": "Metadata"},
     ],

@@ -50,7 +50,7 @@ def validate(cluster: Kubernetes, settings: Mapping[str, str], report: Report) -
     `settings` maps each Middleware's name to its config path, for use in error messages.
     """
     for _ in range(2):  # Retry once: Traefik may have seen a route before its middleware.
-        if not (errors := _trial(cluster, [*settings], report)):
+        if not (errors := _trial(cluster, list(settings), report)):
             return
     name, message = errors[0]
     raise _invalid(settings[name], message)
@@ -113,7 +113,7 @@ def _ready_traefik_pods(cluster: Kubernetes) -> list[str]:
         if "--providers.kubernetescrd" not in filled(filled(pod.spec).containers[0].args):
             what = "Traefik is running with outdated settings and cannot load middlewares"
             raise OpsError(what, f"{suggest.ops('nodes upgrade')}; then rerun the command")
-    return [*map(name_of, pods)]
+    return list(map(name_of, pods))
 
 
 def _route(name: str, middleware: str) -> dict[str, Any]:

@@ -35,7 +35,7 @@ def variable_errors(
     Variables that `ops init` imported from a previous cluster are exempt from validation until
     they change. `inherited` holds their hashes.
     """
-    errors = [*variables.errors(values, declared)]
+    errors = list(variables.errors(values, declared))
     if preset.is_honeydue(declared):
         errors += preset.errors(section, values)
     if section == "secrets":

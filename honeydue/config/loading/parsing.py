@@ -215,7 +215,7 @@ def _misparsed_numbers(
     arrived = dict(_values({name: given.get(name) for name in sections}))
     for place, spelling in _values({_short(key): value for key, value in spelled.items()}):
         number = arrived.get(place)
-        is_text = place[0] == "environment" or {"environment", "args", "command"} & {*place[2:]}
+        is_text = place[0] == "environment" or {"environment", "args", "command"} & set(place[2:])
         is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
         if is_text and is_odd and type(number) is int:
             fix = Advice("put it in quotes in Pulumi.{stack}.yaml")

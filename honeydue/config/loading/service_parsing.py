@@ -83,7 +83,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     names = sorted(configs, key=lambda name: (not configs[name].primary, name))
     declared = {name: _complete(name, configs, zone, suffix) for name in names}
     for name in names:
-        errors += _at(name, [*_check(name, given, configs, declared, zone)])
+        errors += _at(name, list(_check(name, given, configs, declared, zone)))
     primaries = [name for name in names if configs[name].primary]
     for name in primaries[1:]:
         errors.append(((name, "primary"), f"{primaries[0]} is already the primary service", REMOVE))
@@ -226,7 +226,7 @@ def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterat
                 yield (field,), "does not apply to a service with a schedule", REMOVE
     elif "port" not in written and (config.hosts or config.expose or has_health_path):
         yield ("port",), "is missing: hosts, expose and a healthcheck path need it", ""
-    if {80, config.port} & {*config.expose}:
+    if {80, config.port} & set(config.expose):
         yield (
             ("expose",),
             "must not list 80 or the service's port: both are already exposed",
@@ -273,7 +273,7 @@ def _calls(config: ServiceConfig, given: Mapping[str, Any]) -> Iterator[Error]:
 
 def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
     job = service.pre_deploy_job or service
-    for name in sorted({*job.calls} - {*service.calls}):
+    for name in sorted(set(job.calls) - set(service.calls)):
         fix = Advice(f"add {name} to the calls of {service.name}")
         yield ("preDeploy", "calls"), f"lists {name}, which the service itself does not call", fix
 
@@ -335,7 +335,7 @@ def address_warnings(
     """
     place = ("services", service.name)
     called = {name for other in declared.values() for name in other.calls}
-    for texts, callees in ((own, {*service.calls}), (shared, called)):
+    for texts, callees in ((own, set(service.calls)), (shared, called)):
         for url in re.finditer(SERVICE_URL, " ".join(texts)):
             if not (other := declared.get(url["name"])):
                 continue

@@ -113,7 +113,7 @@ class DatabaseSettings(Section):
         if form in PARTS:
             return connection[form]
         scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")
-        options = [*filter(None, query.removeprefix("?").split("&"))]
+        options = list(filter(None, query.removeprefix("?").split("&")))
         if not any(option.startswith("ssl") for option in options):
             options.append(f"sslmode={connection['sslMode']}")
             options += [f"sslrootcert={CA_PATH}"] if self.ca_bundle(connection) else []

@@ -29,7 +29,7 @@ def predecessors(declared: Services) -> Graph:
             graph[name].add(early.name)
     needs = {name: _reachable(graph, name) for name in graph}
     before = {name: sorted(n for n in needs[name] if name not in needs[n]) for name in graph}
-    return {name: {*before[name]} for name in TopologicalSorter(before).static_order()}
+    return {name: set(before[name]) for name in TopologicalSorter(before).static_order()}
 
 
 def errors(declared: Services) -> Iterator[Error]:

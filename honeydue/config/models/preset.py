@@ -209,7 +209,7 @@ def complete(given: Mapping[str, object], declared: Services, **names: str) -> d
     defaults: dict[str, object] = {
         variable.name: variable.default.format_map(names)
         for variable in ENVIRONMENT
-        if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
+        if variable.default and names.keys() >= set(re.findall(r"\{(\w+)\}", variable.default))
     }
     return defaults | values
 
@@ -295,7 +295,7 @@ def warnings(
         ("environment", environment, {variable.name for variable in ENVIRONMENT}),
         ("secrets", secrets, {secret.name for secret in SECRETS}),
     ):
-        for name in sorted({*names} - known):
+        for name in sorted(set(names) - known):
             for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
                 fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
                 yield (

@@ -380,7 +380,7 @@ class Service(ServiceConfig):
 
     @property
     def build_secrets(self) -> set[str]:
-        return {*self.build.secrets} if self.build else set()
+        return set(self.build.secrets) if self.build else set()
 
     @property
     def pod_secrets(self) -> set[str]:

@@ -202,7 +202,7 @@ class Settings(Section):
 
     def secrets_of(self, service: Service) -> list[str]:
         """Return the sorted names of a service's secrets."""
-        names = {*self.secrets} if service.secrets == ALL else set()
+        names = set(self.secrets) if service.secrets == ALL else set()
         of_redis = variables.OF_REDIS if REDIS in service.calls else ()
         return sorted(names.union(service.pod_secrets, service.database, of_redis))
 

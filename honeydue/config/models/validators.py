@@ -80,8 +80,11 @@ def number(low: int, high: int) -> Check:
 
 
 _SHORTHANDS: Final = {
-    **{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0"},
-    **{"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *"},
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
 }
 
 

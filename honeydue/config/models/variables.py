@@ -71,7 +71,7 @@ def missing_secrets(values: Mapping[str, object], declared: Services) -> Iterato
     for service in sorted(declared.values(), key=lambda service: bool(service.extends)):
         generated = OF_REDIS if services.REDIS in service.calls else ()
         needed = service.build_secrets | service.middleware_secrets
-        for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
+        for name in (needed | service.pod_secrets.difference(generated)) - set(values):
             yield (name,), f"is missing: service {service.name} references it", ""
         yield from middlewares.user_errors(service, values)
 

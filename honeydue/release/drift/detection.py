@@ -153,7 +153,7 @@ class Drift:
     @property
     def _reported_fields(self) -> list[str]:
         """The manually changed fields if there are any, and otherwise all drifted fields."""
-        return self.manual_fields or [*self.fields]
+        return self.manual_fields or list(self.fields)
 
     def __str__(self) -> str:
         if not self.live:
@@ -257,7 +257,7 @@ def _compare_one(
     is_whole = kind in _WHOLE and not is_patch
     manifest = adjusted(manifest, live) if is_whole else manifest
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
-    fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
+    fields = list(_differences(declared, live["metadata"], whole=False, at="object"))
     if any(_differences(manifest, live, whole=True)):  # The differences may be just defaults.
         response = _dry_run(cluster, where, manifest, is_whole=is_whole)
         # The dry run fails if an immutable field differs. Then compare only the declared fields.

@@ -134,12 +134,15 @@ def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
     """
     response = cluster.request("GET", drift.path, also_ok=(404,))
     managers = writers(response.json) if response.ok else []
-    foreign = [*filter(is_foreign, managers)]
+    foreign = list(filter(is_foreign, managers))
     if not foreign:
         return
-    ours = {
-        **{"manager": FIELD_OWNER, "operation": "Apply", "fieldsType": "FieldsV1"},
-        **{"apiVersion": drift.manifest["apiVersion"], "fieldsV1": {}},
+    ours: dict[str, Any] = {
+        "manager": FIELD_OWNER,
+        "operation": "Apply",
+        "fieldsType": "FieldsV1",
+        "apiVersion": drift.manifest["apiVersion"],
+        "fieldsV1": {},
     }
     others = []
     for writer in managers:

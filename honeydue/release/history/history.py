@@ -248,7 +248,7 @@ class History(Stored):
         rolled_back: set[str] = set()
         recent: set[str] = set()
         for revision in self.revisions:
-            own = {*revision.commits.values()}
+            own = set(revision.commits.values())
             if revision.release and revision.action == "rollback":
                 rolled_back |= recent - own
             if revision.release and revision.has_succeeded:
@@ -294,7 +294,7 @@ class History(Stored):
         if self.revisions and self.revisions[-1].status == "pending":
             reason = "the Pulumi update ended before it could record a result"
             earlier = self.failed(reason, "interruption")
-        old_values = self.replaced | ({revision.number: {**replaced}} if replaced else {})
+        old_values = self.replaced | ({revision.number: dict(replaced)} if replaced else {})
         return self.model_copy(
             update={
                 "revisions": [*earlier.revisions, revision],

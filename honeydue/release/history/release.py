@@ -97,7 +97,7 @@ class Release(Stored):
             },
             pods=pods,
             routes=_routes(settings),
-            admin_emails=[*settings.dns.admin_emails],
+            admin_emails=list(settings.dns.admin_emails),
             database=_database(settings.connection),
             egress={name: settings.egress_of(service) for name, service in declared.items()},
         )
@@ -140,7 +140,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "authority": settings.database_ca_of(pod),
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
-        "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.service_name else None,
+        "waits for": sorted(set(pod.calls) - {pod.name}) if pod.name == pod.service_name else None,
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})

@@ -70,7 +70,7 @@ def _merged(history: History, part: Mapping[str, Any]) -> History:
     revisions = [*history.revisions, *map(Revision.model_validate_json, part["revisions"])]
     releases = json.loads(part["releases"])
     return History(
-        revisions=[*{revision.number: revision for revision in revisions}.values()],
+        revisions=list({revision.number: revision for revision in revisions}.values()),
         releases=history.releases | {int(key): Release(**releases[key]) for key in releases},
         rollouts=part.get("rollouts", history.rollouts),
         replaced=json.loads(part["replaced"]) if "replaced" in part else history.replaced,

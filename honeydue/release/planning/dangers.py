@@ -69,13 +69,13 @@ def dangers(plan: Plan) -> list[Danger]:
     if plan.target:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
         found += _failed_updates(plan)
-    return [*dict.fromkeys(found)]
+    return list(dict.fromkeys(found))
 
 
 def _failed_updates(plan: Plan) -> Iterator[Danger]:
     """A restore has no canary, so it would give every pod the template that one has rejected."""
     for failed in plan.history.failures.values():
-        if failed.failed_service in {*failed.rerendered} & {*plan.rerendered}:
+        if failed.failed_service in set(failed.rerendered) & set(plan.rerendered):
             yield Danger(
                 DangerKind.FAILED_UPDATE,
                 f"{failed.failed_service} will get the update of this repository with which it "
@@ -178,7 +178,7 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
-        names = sorted({*revision.reverted} - still_drifted)
+        names = sorted(set(revision.reverted) - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
                 DangerKind.LOST_MANUAL_CHANGE,
@@ -288,7 +288,7 @@ def _lost_protections(old: Release, new: Release) -> Iterator[Danger]:
         if route := longest_prefix(address, new.routes):
             after = new.routes[route]
             for lost in sorted(
-                _protections(old, address, after.service_name) - {*after.protections}
+                _protections(old, address, after.service_name) - set(after.protections)
             ):
                 if (route, lost) not in reported:
                     reported.add((route, lost))
@@ -303,9 +303,9 @@ def _protections(release: Release, address: str, service: str) -> set[str]:
     controls that those routes have in common.
     """
     if route := longest_prefix(address, release.routes):
-        return {*release.routes[route].protections}
+        return set(release.routes[route].protections)
     path = address.partition("/")[2]
     routes = [longest_prefix(f"{host}/{path}", release.routes) for host in release.hosts]
     exposures = [release.routes[route] for route in routes if route]
-    own = [{*exposure.protections} for exposure in exposures if exposure.service_name == service]
+    own = [set(exposure.protections) for exposure in exposures if exposure.service_name == service]
     return set.intersection(*own) if own else set()

@@ -242,7 +242,7 @@ def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
     purpose = f"{fix.purpose}, and also apply your stack file's {edits}" if edits else fix.purpose
     steps.append(_with_consent(plan, purpose, fix.command))
     steps += [Step("or first remove those changes from the stack file")] if edits else []
-    return Advice([*dict.fromkeys(steps)], is_decision=True)
+    return Advice(list(dict.fromkeys(steps)), is_decision=True)
 
 
 def _plan_of_the_file(situation: Situation, release: Release | None) -> Plan | None:
@@ -266,7 +266,7 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
     same = takewhile(
         lambda revision: revision.release == history.targets[-1].release, history.targets[::-1]
     )
-    deploy = history.source_of([*same][-1])
+    deploy = history.source_of(list(same)[-1])
     previous = restore.earlier(history, history.deployed)[:1]
     if not previous or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
         return None
@@ -286,7 +286,7 @@ def _recovery(situation: Situation) -> Advice:
     if not (intended := restore.intended(history, action)):
         return _first_deploy(history)
     if failed := _failed_restore(history):
-        return Advice([*_options(situation, failed)], is_decision=True)
+        return Advice(list(_options(situation, failed)), is_decision=True)
     purpose = f"to restore {history.revision(intended.revision)}"
     advice = _restore(situation, intended, purpose, suggest.ops(action))
     return replace(advice, steps=[*advice.steps, *_besides_a_restore(history)])
@@ -379,8 +379,8 @@ def safer_steps(
             others = _from_file(situation, plan, command)
         else:
             others = code_only_steps(plan, situation.lost_images)
-        steps += (step for step in others if {danger.text for danger in found} - {*step.dangers})
-    return [*dict.fromkeys(steps)]
+        steps += (step for step in others if {danger.text for danger in found} - set(step.dangers))
+    return list(dict.fromkeys(steps))
 
 
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
@@ -388,7 +388,7 @@ def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
     for drift in (drift for drift in plan.reverted_changes if drift.adoption):
         command = f"{drift.adoption} && {suggest.ops('deploy --settings-only')}"
         step = Step(f"to keep {drift.name} {drift.kept_state}", command)
-        yield from _deploying(situation, step, {**drift.setting}).steps
+        yield from _deploying(situation, step, dict(drift.setting)).steps
 
 
 def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[Step]:
@@ -487,7 +487,7 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
     the migration. If `target` was itself a restore, older migrations may be at fault too, but
     their backup loses more.
     """
-    first = [*{str(revision.images): revision for revision in reversed(migrations)}.values()]
+    first = list({str(revision.images): revision for revision in reversed(migrations)}.values())
     first.sort(key=lambda revision: revision.number)
     newer = [revision for revision in first if revision.number > target.number]
     for revision in {revision.number: revision for revision in (*newer[:1], *first[:1])}.values():

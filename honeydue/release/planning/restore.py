@@ -127,7 +127,7 @@ def _config(stack: str, history: History, operation: Restore, file: Config) -> d
     config = with_admin_emails(
         release_settings.with_release(infrastructure, kept.settings), kept.admin_emails
     )
-    config[IMAGES] = {**release.digests}
+    config[IMAGES] = dict(release.digests)
     if operation.settings_from:
         config = _with_images(stack, config, kept, release)
     if operation.action == "rebuild":  # It has rebuilt the images that the registry has lost.
@@ -185,7 +185,7 @@ def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:
     That setting lists who may log in to the admin hosts through Cloudflare Access. Without it,
     those hosts would require no Cloudflare login.
     """
-    people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
+    people = changes.value(config, ADMIN_EMAILS) or list(emails) or None
     return changes.applied(config, {ADMIN_EMAILS: people})
 
 

@@ -213,7 +213,7 @@ def abort(cluster: Cluster, name: str) -> bool:
         rollout.wait(cluster, name, no_report)
     # The controller would keep the canary for as long as one of the old pods is not ready.
     cluster.patch(ReplicaSet, name_of(newest), spec={"replicas": 0})
-    wait_until(lambda: [*map(name_of, rollout.pods_of(newest, _pods(cluster, name)))], 30)
+    wait_until(lambda: list(map(name_of, rollout.pods_of(newest, _pods(cluster, name)))), 30)
     time.sleep(_DRAIN_SECONDS)
     return True
 

@@ -116,7 +116,7 @@ class Verification:
         is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
         is_suspect = plan.is_rollback or plan.history.unfinished
         reason = f"Saved before revision {plan.history.next_number} replaced these pods."
-        if is_suspect and not is_saved and (file := self._save({*plan.restarts}, reason)):
+        if is_suspect and not is_saved and (file := self._save(set(plan.restarts), reason)):
             pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
 
     def measure_baseline(self) -> dict[str, Counts]:
@@ -208,7 +208,7 @@ class Verification:
                 self._checked_at = time.monotonic()
 
     def _check_pods(self) -> None:
-        for name, observation in [*self._observations.items()]:
+        for name, observation in list(self._observations.items()):
             observation.pods, _ = rollout.new_and_old_pods(self._cluster, name, with_ended=True)
             if self._template(name) != observation.template:
                 raise OpsError(f"{name} was changed manually while its pods were being verified")
@@ -287,7 +287,7 @@ class Verification:
         A pod is new if it was created during this Pulumi run. If the deploy changes the
         application's images or settings, every pod in `observation` is treated as new.
         """
-        kept = set() if self._plan.changes_the_release else {*map(uid_of, self._earlier_pods)}
+        kept = set() if self._plan.changes_the_release else set(map(uid_of, self._earlier_pods))
         return any(uid_of(pod) not in kept for pod in observation.pods)
 
     def _judge(self, name: str) -> str:
@@ -339,7 +339,7 @@ class Verification:
 
         If a file was already saved during this deploy, return that file's path instead.
         """
-        self._evidence = self._evidence or self._save({*self._changed}, reason)
+        self._evidence = self._evidence or self._save(set(self._changed), reason)
         return self._evidence
 
     def _save(self, names: set[str], reason: str) -> Path | None:
