@@ -179,12 +179,14 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
     checks = smoke_test.checks(settings.services)
     has_redis = services.has_redis(settings.services)
     deployments = [name for name, service in settings.services.items() if not service.schedule]
+    if has_redis:
+        deployments.append(REDIS.name)
     config = monitor.Config(
         cluster=settings.cluster.name,
         stack=settings.stack,
         nodes=[node.name for node in settings.cluster.nodes],
         hosts=sorted(set(settings.hosts) - set(args.parked)),
-        deployments=sorted([*deployments, REDIS.name] if has_redis else deployments),
+        deployments=sorted(deployments),
         urls=sorted(
             astuple(check) for check in checks if urlsplit(check.url).hostname not in args.parked
         ),

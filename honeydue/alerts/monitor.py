@@ -186,11 +186,13 @@ class Monitor:
         yield from health.redis_problems(info, earlier or info)
         if self._config.has_redis_standby:
             pods = self._pods()
-            yield from filter(None, [health.standby_problem(info, pods)])
+            if problem := health.standby_problem(info, pods):
+                yield problem
 
     def _urls(self, _: datetime) -> Iterable[Problem]:
         with ThreadPoolExecutor(len(self._config.urls) or 1) as pool:
-            return filter(None, pool.map(lambda check: check_url(*check), self._config.urls))
+            problems = pool.map(lambda check: check_url(*check), self._config.urls)
+        return [problem for problem in problems if problem]
 
     def _requests(self, _: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
@@ -221,10 +223,12 @@ class Monitor:
     def _killed_pods(self, now: datetime) -> Iterable[Problem]:
         return health.resource_warnings(self._list(f"/api/v1/{_APPLICATION}/pods").values(), now)
 
-    def _jobs(self, now: datetime) -> Iterable[Problem]:
+    def _jobs(self, now: datetime) -> Iterator[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()
         cron_jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/cronjobs").values()
-        return filter(None, (health.job_problem(cron_job, jobs, now) for cron_job in cron_jobs))
+        for cron_job in cron_jobs:
+            if problem := health.job_problem(cron_job, jobs, now):
+                yield problem
 
     def _disks_and_expiries(self, now: datetime) -> Iterator[Problem]:
         yield from health.expiring(map(health.Expiry._make, self._config.expiries), now)
@@ -309,12 +313,10 @@ def check_url(
         status, host = response.status, urlsplit(redirects.target or url).hostname or ""
         body = response.read(100_000).decode(errors="replace") if status in (403, 429) else ""
     if blocked := health.blocked_by_cloudflare(host, status, response.headers, body):
+        if blocked == health.BEHIND_ACCESS:
+            return None
         fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
-        return (
-            None
-            if blocked == health.BEHIND_ACCESS
-            else Problem(url, "not checked", blocked, fix, hides=url)
-        )
+        return Problem(url, "not checked", blocked, fix, hides=url)
     failure = health.url_failure(redirects.first or status, status, expected, password)
     return _service_problem(service, "fails", failure, about=url) if failure else None
 

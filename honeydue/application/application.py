@@ -72,7 +72,9 @@ class Application(pulumi.ComponentResource):
             namespace=namespace, settings=settings, api=args.api, after=running
         )
         middlewares = Middlewares(middlewares_args, self)
-        others = services.prebuilt_images(declared) + ([PYTHON_IMAGE] if settings.alerts else [])
+        others = services.prebuilt_images(declared)
+        if settings.alerts:
+            others.append(PYTHON_IMAGE)
         admission_args = AdmissionArgs(prefix=settings.image_prefix, others=others)
         admission = Admission("admission", admission_args, child)
         redis = None
@@ -92,6 +94,9 @@ class Application(pulumi.ComponentResource):
         configuration = Configuration("configuration", configuration_args, child)
         guarded = pulumi.ResourceOptions(parent=self, depends_on=[policies, admission])
         Database("database", namespace, job_credentials(settings), guarded)
+        prerequisites: list[pulumi.Resource] = [args.images, policies, admission]
+        if redis:
+            prerequisites.append(redis)
         workloads_args = WorkloadsArgs(
             namespace=namespace,
             settings=settings,
@@ -99,13 +104,7 @@ class Application(pulumi.ComponentResource):
             configuration=configuration,
             stopped=args.stopped,
             steps=args.steps,
-            after=[
-                args.images,
-                policies,
-                admission,
-                *([redis] if redis else ()),
-                *middlewares.load({}),
-            ],
+            after=[*prerequisites, *middlewares.load({})],
         )
         workloads = Workloads("workloads", workloads_args, child)
         ingress_args = IngressArgs(

@@ -58,8 +58,9 @@ class Configuration(pulumi.ComponentResource):
             f"{name}-name-key", length=48, special=False, opts=pulumi.ResourceOptions(parent=self)
         ).result
         self._secrets: dict[str, pulumi.Output[str]] = {}
-        ca = next(filter(None, map(settings.database_ca_of, settings.services.values())), None)
-        self._ca = self._config_map("config-database", {CA_FILE: ca} if ca else {})
+        bundles = (settings.database_ca_of(service) for service in settings.services.values())
+        ca = next((bundle for bundle in bundles if bundle), None)
+        self._ca = self._config_map("config-database", {CA_FILE: ca}) if ca else None
         self._pods = {
             pod.name: self._declare(pod) for pod in services.with_pre_deploy_jobs(settings.services)
         }

@@ -95,8 +95,11 @@ def _follow(cluster: Cluster, job: Job, report: Report) -> str:
         cluster, job, title, is_active=is_active, start_seconds=START_SECONDS
     ):
         steps = _started_steps(progress.pods)
-        for step in steps[reported:] or steps[-1:]:
-            report(f"database: {step}")
+        if len(steps) > reported:
+            for step in steps[reported:]:
+                report(f"database: {step}")
+        elif steps:
+            report(f"database: {steps[-1]}")
         reported = len(steps)
     if progress.has_failed:
         raise _failure(cluster, progress.pods)

@@ -139,9 +139,10 @@ def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
     There is no redirect to HTTPS. In `flexible` SSL mode, Cloudflare always connects to the nodes
     over HTTP, so a redirect would loop.
     """
-    names = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
-    return {
-        **({ANNOTATION: names} if chain else {}),
+    annotations = {}
+    if chain:
+        annotations[ANNOTATION] = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
+    return annotations | {
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
         # Pulumi would wait for a load balancer address. Traefik never publishes one, because it
         # uses hostNetwork and DNS points directly to the nodes.

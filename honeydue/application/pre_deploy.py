@@ -78,5 +78,7 @@ def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
                 f"{title} is still running. {hint}",
                 "deploy again, which waits for this Job to finish and then runs preDeploy again",
             )
-        line = " | ".join([f"{title} is running", *log[-1:]])
+        line = f"{title} is running"
+        if log:
+            line += f" | {log[-1]}"
         report(f"{line} ({hint})" if progress.seconds > HINT_SECONDS else line)

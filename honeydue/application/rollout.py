@@ -184,19 +184,20 @@ def new_and_old_pods(
     new: list[Pod] = []
     old: list[Pod] = []
     for replica_set in replica_sets(cluster, name):
-        (new if _is_current(replica_set, deployment) else old).extend(pods_of(replica_set, pods))
+        if _is_current(replica_set, deployment):
+            new += pods_of(replica_set, pods)
+        else:
+            old += pods_of(replica_set, pods)
     return new, old
 
 
 def template_hash(cluster: Cluster, name: str) -> str:
     """Return the label value of the pods with a Deployment's current template, or ""."""
     deployment = cluster.get(Deployment, name)
-    current = (
-        replica_set
-        for replica_set in replica_sets(cluster, name)
-        if _is_current(replica_set, deployment)
-    )
-    return next((label(replica_set, TEMPLATE_HASH) for replica_set in current), "")
+    for replica_set in replica_sets(cluster, name):
+        if _is_current(replica_set, deployment):
+            return label(replica_set, TEMPLATE_HASH)
+    return ""
 
 
 def _is_current(replica_set: ReplicaSet, deployment: Deployment) -> bool:
@@ -330,7 +331,10 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     mask = masking(cluster)
     log = last_log_lines(cluster, problem.pods[0], mask) if problem.pods else ()
     lines = [what, f"cause: {problem.symptom}: {problem.cause}"]
-    lines += [f"| {line}" for line in log or [mask(problem.message)] if line]
+    if log:
+        lines += [f"| {line}" for line in log if line]
+    elif message := mask(problem.message):
+        lines.append(f"| {message}")
     if problem.kind is Kind.RELEASE:
         return ReleaseError("\n  ".join(lines), service=problem.service)
     return OpsError("\n  ".join(lines), problem.fix)

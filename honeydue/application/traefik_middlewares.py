@@ -164,8 +164,10 @@ def _name(service: str, middleware: Middleware) -> str:
 
 
 def _spec(middleware: Middleware) -> Mapping[str, Any]:
-    secret = {"secret": _secret_name(middleware.secret)} if middleware.secret else {}
-    return {middleware.kind: {**options_of(middleware), **secret}}
+    options = dict(options_of(middleware))
+    if middleware.secret:
+        options["secret"] = _secret_name(middleware.secret)
+    return {middleware.kind: options}
 
 
 def options_of(middleware: Middleware) -> dict[str, Any]:

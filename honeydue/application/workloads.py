@@ -85,10 +85,10 @@ class Workloads(pulumi.ComponentResource):
         pods = {pod.name: pod for pod in services.with_pre_deploy_jobs(settings.services)}
         self.ready = {}
         for pod, earlier in order.predecessors(settings.services).items():
-            after = [
-                self.ready[other] for other in sorted(earlier) if not args.steps.is_urgent(pod)
-            ]
-            self.ready[pod] = self._start(pods[pod], [*before, *after])
+            after = list(before)
+            if earlier and not args.steps.is_urgent(pod):
+                after += [self.ready[other] for other in sorted(earlier)]
+            self.ready[pod] = self._start(pods[pod], after)
         self.register_outputs({})
 
     def _start(self, service: Service, after: After) -> pulumi.Input[pulumi.Resource]:

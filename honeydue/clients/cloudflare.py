@@ -223,6 +223,8 @@ def _explain(error: APIError, task: str) -> OpsError:
 
 
 def _message(error: APIError) -> str:
-    reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
+    if not isinstance(error.body, dict):
+        return ""
+    reasons = error.body.get("errors") or []
     details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
     return "; ".join(reason["message"] for reason in (*reasons, *details))

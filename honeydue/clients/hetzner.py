@@ -160,7 +160,8 @@ class Hetzner:
     ) -> None:
         task = f"run `{action}` on {resource.name}"
         response = self._write(task, "POST", f"/{kind}/{resource.id}/actions/{action}", body)
-        for started in response["actions"] if "actions" in response else [response["action"]]:
+        actions = response["actions"] if "actions" in response else [response["action"]]
+        for started in actions:
             if started["status"] != Action.STATUS_SUCCESS:
                 wait = BoundAction(self._sdk.actions, started).wait_until_finished
                 self._call(task, wait, _can_retry_read)

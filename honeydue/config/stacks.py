@@ -50,7 +50,9 @@ def host(entry: str, zone: str, suffix: str) -> str:
     """
     name, slash, path = entry.rstrip("/").partition("/")
     if "." not in name:
-        label = "-".join(filter(None, (name.removeprefix("@"), suffix)))
+        label = name.removeprefix("@")
+        if suffix:
+            label = f"{label}-{suffix}" if label else suffix
         name = f"{label}.{zone}" if label else zone
     return name + slash + path
 

@@ -203,9 +203,7 @@ def _unrelated(outcome: Outcome, new: Sequence[Request], old: Sequence[Request])
     """
     counts = Counter(request.endpoint for request in old)
     always = counts.keys() - {request.endpoint for request in old if request.outcome != outcome}
-    assets = {
-        request.endpoint
-        for request in new
-        if outcome == "refused" and request.path.endswith(_ASSETS)
-    }
-    return {endpoint for endpoint in always if counts[endpoint] >= 3} | assets
+    unrelated = {endpoint for endpoint in always if counts[endpoint] >= 3}
+    if outcome == "refused":
+        unrelated |= {request.endpoint for request in new if request.path.endswith(_ASSETS)}
+    return unrelated

@@ -20,11 +20,13 @@ def without_ended(pods: Iterable[Json]) -> list[Json]:
 
 def exit_count(pod: Json) -> int:
     """Return how often the containers of a long-running pod have exited."""
-    return sum(
-        status["restartCount"] + ("running" not in status["state"])
-        for status in _containers(pod)
-        if _last_exit(status)
-    )
+    count = 0
+    for status in _containers(pod):
+        if _last_exit(status):
+            count += status["restartCount"]
+            if "running" not in status["state"]:
+                count += 1
+    return count
 
 
 def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
@@ -36,7 +38,7 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
         return "was evicted"
     if exit_count(pod) <= earlier_exits:
         return ""
-    exits = filter(None, map(_last_exit, _containers(pod)))
+    exits = [_last_exit(status) for status in _containers(pod) if _last_exit(status)]
     last = max(exits, key=lambda termination: termination.get("finishedAt") or "")
     if last.get("reason") == "OOMKilled":
         return "was OOM-killed"

@@ -120,14 +120,19 @@ class File:
 
 def files(node: NodeBoot) -> list[File]:
     """Return the files that cloud-init writes. All are owned by root."""
-    managers = [
-        File(path="/etc/rancher/k3s/admission.yaml", content=_yaml(ADMISSION), mode="0600"),
-        File(path="/etc/rancher/k3s/audit-policy.yaml", content=_yaml(AUDIT_POLICY), mode="0600"),
-    ]
-    return [
+    first = [
         File(path=SCRIPT, content=_script(), mode="0755"),
         File(path="/etc/honeydue/node.env", content=node_env(node)),
-        *([] if node.agent else managers),
+    ]
+    if not node.agent:
+        first += [
+            File(path="/etc/rancher/k3s/admission.yaml", content=_yaml(ADMISSION), mode="0600"),
+            File(
+                path="/etc/rancher/k3s/audit-policy.yaml", content=_yaml(AUDIT_POLICY), mode="0600"
+            ),
+        ]
+    return [
+        *first,
         File(
             path="/etc/rancher/k3s/config.yaml",
             content=_yaml(k3s_config(node)),

@@ -34,12 +34,15 @@ def kubeconfig(
     list etcd members. The certificates and the key are PEM.
     """
     current = current or next(iter(servers))
-    servers = {current: servers[current]} if only_this_node else servers
+    if only_this_node:
+        servers = {current: servers[current]}
     ca = {"certificate-authority-data": _base64(server_ca)}
     credentials = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
     if password:
         credentials |= {"username": "server", "password": password}
-    context = {"user": user, **({"namespace": namespace} if namespace else {})}
+    context = {"user": user}
+    if namespace:
+        context["namespace"] = namespace
     document: dict[str, Any] = {
         "apiVersion": "v1",
         "kind": "Config",

@@ -97,4 +97,4 @@ async def _nodes_if_reachable(cluster: Cluster) -> Mapping[str, Node]:
 def first_healthy(managers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
     """Return the name of the first healthy control plane node, or the first if none is healthy."""
     healthy = [name for name in managers if name in nodes and not nodes[name].problem]
-    return [*healthy, *managers][0]
+    return healthy[0] if healthy else next(iter(managers))

@@ -68,15 +68,14 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
     logs: dict[str, str] = {}
 
     def problems() -> list[str]:
-        for pod in (pods := _ready_traefik_pods(cluster)):
+        pods = _ready_traefik_pods(cluster)
+        if not pods:
+            return ["no Traefik pod is ready"]
+        for pod in pods:
             seconds = round(time.monotonic() - started) + 5
             logs[pod] = cluster.log(pod, SYSTEM, sinceSeconds=seconds)
         pending = [pod for pod in pods if f"{trial}-{len(names)}-" not in logs[pod]]
-        return (
-            [f"{pod} has not loaded the new middlewares yet" for pod in pending]
-            if pods
-            else ["no Traefik pod is ready"]
-        )
+        return [f"{pod} has not loaded the new middlewares yet" for pod in pending]
 
     _ready_traefik_pods(cluster)
     try:
@@ -95,14 +94,17 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
 
 def _rejections(trial: str, names: list[str], log: str) -> list[tuple[str, str]]:
     lines = [sanitize(line) for line in log.split("\n")]
-    return [
-        (name, _reason(line))
-        for number, name in enumerate(names)
+    errors = [line for line in lines if " ERR " in line]
+    rejections = []
+    for number, name in enumerate(names):
         # Prefer the middleware's own error. The route's error may only be "does not exist".
-        for marker in (f"middlewareName={NAMESPACE}-{name}", f"{trial}-{number}-")
-        for line in lines
-        if " ERR " in line and marker in line and (marker[0] == "t" or "reading" in line)
-    ]
+        for line in errors:
+            if f"middlewareName={NAMESPACE}-{name}" in line and "reading" in line:
+                rejections.append((name, _reason(line)))
+        for line in errors:
+            if f"{trial}-{number}-" in line:
+                rejections.append((name, _reason(line)))
+    return rejections
 
 
 def _ready_traefik_pods(cluster: Kubernetes) -> list[str]:

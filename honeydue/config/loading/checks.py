@@ -64,7 +64,9 @@ def deploy_errors(declared: Services) -> Iterator[Error]:
     """
     token = "/run/secrets/kubernetes.io/serviceaccount"
     for service in declared.values():
-        for path in service.files if service.reads_pods else ():
+        if not service.reads_pods:
+            continue
+        for path in service.files:
             if any(services.is_under(token_path, path) for token_path in (token, f"/var{token}")):
                 cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
                 fix = Advice("use a different path, such as /etc/secrets, or mount single files")
@@ -75,7 +77,8 @@ def _database_errors(settings: Settings) -> Iterator[Error]:
     users = [
         f"service {service.name}" for service in settings.services.values() if service.database
     ]
-    users += ["database.backups"] if settings.database.backups else []
+    if settings.database.backups:
+        users.append("database.backups")
     written = settings.database.model_dump(by_alias=True, exclude_unset=True)
     for part in PARTS:
         place = preset.database_setting(part, settings.services)
@@ -140,11 +143,12 @@ def _own_database_host(service: Service) -> Iterator[Error]:
 
     After a switch to another database, migrations would still run against the old one.
     """
+    if not service.pre_deploy:
+        return
     names = {name for name, form in service.database.items() if form not in PARTS[1:]}
     if service.stage:
         names.add(preset.DATABASE["host"][1])
-    overridden = service.pre_deploy.environment if service.pre_deploy else {}
-    for name in sorted(names & overridden.keys()):
+    for name in sorted(names & service.pre_deploy.environment.keys()):
         cause = (
             "overrides the database address, so if you switch databases, migrations will still run "
             "against the old one. To bypass a connection pooler, set honeydue:database.directHost"
@@ -163,7 +167,10 @@ def _missing_build_arguments(settings: Settings, service: Service) -> Iterator[E
 
 def _variable_names(settings: Settings, service: Service) -> set[str]:
     known = {*settings.variables_of(service), *settings.secret_variables_of(service)}
-    return known | {*service.environment, *(["PORT"] if service.port else ())}
+    known.update(service.environment)
+    if service.port:
+        known.add("PORT")
+    return known
 
 
 def _shared_references(settings: Settings) -> Iterator[Error]:

@@ -70,8 +70,9 @@ def _sections_in(kind: object) -> list[type[BaseModel]]:
     """Return the models in a type annotation. Skip dicts, because their keys are user-defined."""
     if isinstance(kind, type) and issubclass(kind, BaseModel):
         return [kind]
-    parts = () if get_origin(kind) is dict else get_args(kind)
-    return [section for part in parts for section in _sections_in(part)]
+    if get_origin(kind) is dict:
+        return []
+    return [section for part in get_args(kind) for section in _sections_in(part)]
 
 
 def is_secret(field: FieldInfo) -> bool:
@@ -95,9 +96,9 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
     elif isinstance(suggestion, Advice):
         fix = re.sub(r"(-s|--stack) \{stack}", rf"\1 {suggest.full_name(stack)}", suggestion)
         fix = fix.replace("{stack}", stack)
-    elif names[1:] and names[0] in _VARIABLES:
+    elif len(names) > 1 and names[0] in _VARIABLES:
         fix = _set_variable(place, suggestion, stack)
-    elif names[1:] and names[0] == "services":
+    elif len(names) > 1 and names[0] == "services":
         cause, fix = _explain_service_error(error, stack)
     else:
         cause, fix = _explain_section_error(error, names, known, stack)
@@ -164,7 +165,8 @@ def _set_variable(place: Place, suggestion: str, stack: str) -> str:
     variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":
         return _set(place, variable.source if variable else "", stack, secret=True)
-    return _set(place, suggestion or (variable and variable.example) or "VALUE", stack)
+    example = variable.example if variable else ""
+    return _set(place, suggestion or example or "VALUE", stack)
 
 
 def _set_field(place: Place, field: FieldInfo, suggestion: str, stack: str) -> str:
@@ -196,7 +198,7 @@ def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
 
 def _quoted(place: Place) -> str:
     key = shlex.quote(_key(place))
-    return f"--path {key}" if place[1:] else key
+    return f"--path {key}" if len(place) > 1 else key
 
 
 def _key(place: Place) -> str:

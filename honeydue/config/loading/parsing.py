@@ -50,8 +50,11 @@ def parse(
         (("services", *place), cause, suggestion) for place, cause, suggestion in service_errors
     ]
     settings, section_errors = _read_sections(stack, given, declared)
-    errors += checks.errors(settings) if settings else section_errors
-    errors += checks.deploy_errors(declared) if is_deploy else ()
+    errors += section_errors
+    if settings:
+        errors += checks.errors(settings)
+    if is_deploy:
+        errors += checks.deploy_errors(declared)
     if errors or not settings:
         raise _report(stack, errors)
     return settings
@@ -94,7 +97,9 @@ def _read_sections(
         settings = Settings.model_validate(sections, by_alias=True, by_name=False, context=context)
     except ValidationError as failure:
         return None, [*errors, *errors_of(failure)]
-    return (None if errors else settings), errors
+    if errors:
+        return None, errors
+    return settings, []
 
 
 def _if_valid(kind: type[OneSection], given: object) -> OneSection | None:
@@ -161,14 +166,15 @@ def _with_needed_sections(config: Mapping[str, Any], declared: Services) -> dict
     given = {**config, "services": declared}
     always = ("operator", "cluster", "dns", "database", "secrets", "environment")
     needed: dict[str, object] = {name: {} for name in always}
-    for section, is_needed in (
-        ({"registry": {}}, services.built(declared)),
-        ({"app": {}, "release": None}, _builds_the_application(declared)),
-    ):
-        if is_needed:
-            needed |= section
-        elif declared:  # Ignore an unused section, which may still contain placeholders.
-            given |= dict.fromkeys(section)
+    # An unused section is ignored, because it may still contain placeholders.
+    if services.built(declared):
+        needed["registry"] = {}
+    elif declared:
+        given["registry"] = None
+    if _builds_the_application(declared):
+        needed |= {"app": {}, "release": None}
+    elif declared:
+        given |= {"app": None, "release": None}
     if services.built(declared):
         needed["docker:registryAuth"] = [{}]
     return given | {name: empty for name, empty in needed.items() if given.get(name) in (None, [])}
@@ -227,8 +233,11 @@ def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
 
     A value that Pulumi has encrypted, `{"secure": "v1:…"}`, counts as one leaf.
     """
-    if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
-        for key, value in given.items() if isinstance(given, dict) else enumerate(given):
+    if isinstance(given, list):
+        for index, item in enumerate(given):
+            yield from _values(item, (*place, index))
+    elif isinstance(given, dict) and "secure" not in given:
+        for key, value in given.items():
             yield from _values(value, (*place, key))
     else:
         yield place, given

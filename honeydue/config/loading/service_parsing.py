@@ -173,7 +173,9 @@ def _complete(name: str, configs: Mapping[str, ServiceConfig], zone: str, suffix
         fields["files"] = base.files | config.files
     fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in config.hosts)
     fields["middlewares"] = tuple(
-        entry.model_copy(update={"host": entry.host and stacks.host(entry.host, zone, suffix)})
+        entry.model_copy(
+            update={"host": stacks.host(entry.host, zone, suffix) if entry.host else None}
+        )
         for entry in config.middlewares
     )
     return Service.model_construct(
@@ -272,7 +274,9 @@ def _calls(config: ServiceConfig, given: Mapping[str, Any]) -> Iterator[Error]:
 
 
 def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
-    job = service.pre_deploy_job or service
+    job = service.pre_deploy_job
+    if not job:
+        return
     for name in sorted(set(job.calls) - set(service.calls)):
         fix = Advice(f"add {name} to the calls of {service.name}")
         yield ("preDeploy", "calls"), f"lists {name}, which the service itself does not call", fix
@@ -355,7 +359,9 @@ def _patch(value: object, place: Place) -> Iterator[Error]:
     if isinstance(value, list):
         for index, item in enumerate(value):
             yield from _patch(item, (*place, index))
-    for key, item in value.items() if isinstance(value, dict) else ():
+    if not isinstance(value, dict):
+        return
+    for key, item in value.items():
         if key in _NOT_IN_A_PATCH and item not in (None, False):
             yield (*place, key), *_NOT_IN_A_PATCH[key]
         elif _requests_root(key, item):

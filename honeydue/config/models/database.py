@@ -102,7 +102,9 @@ class DatabaseSettings(Section):
         if self.ca or not connection.get("sslMode", "").startswith("verify"):
             return self.ca
         rehearsed = os.environ.get("HONEYDUE_EDGE", "").partition(",")[2]
-        return _public_cas() + (Path(rehearsed).read_text() if rehearsed else "")
+        if rehearsed:
+            return _public_cas() + Path(rehearsed).read_text()
+        return _public_cas()
 
     def connection_value(self, form: str, connection: Connection) -> str:
         """Return one database connection parameter, or the whole connection URL.
@@ -113,10 +115,11 @@ class DatabaseSettings(Section):
         if form in PARTS:
             return connection[form]
         scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")
-        options = list(filter(None, query.removeprefix("?").split("&")))
+        options = [option for option in query.removeprefix("?").split("&") if option]
         if not any(option.startswith("ssl") for option in options):
             options.append(f"sslmode={connection['sslMode']}")
-            options += [f"sslrootcert={CA_PATH}"] if self.ca_bundle(connection) else []
+            if self.ca_bundle(connection):
+                options.append(f"sslrootcert={CA_PATH}")
         escaped = {part: quote(value, safe="") for part, value in connection.items()}
         address = "{user}:{password}@{host}:{port}/{name}".format_map(escaped)
         return f"{scheme}://{address}?{'&'.join(options)}"

@@ -57,6 +57,7 @@ class DnsSettings(Section):
         zone = earlier.data.get("zone", "")
         suffix = earlier.data.get("suffix", "")
         hosts = tuple(stacks.host(entry, zone, suffix) for entry in entries)
-        problems = (stacks.host_problem(host.partition("/")[0], zone) for host in hosts)
-        refuse(*(((index,), cause, "") for index, cause in enumerate(problems) if cause and zone))
+        if zone:
+            problems = (stacks.host_problem(host.partition("/")[0], zone) for host in hosts)
+            refuse(*(((index,), cause, "") for index, cause in enumerate(problems) if cause))
         return hosts

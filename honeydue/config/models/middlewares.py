@@ -97,7 +97,7 @@ def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Err
     for entry in service.middlewares:
         if entry.secret and entry.secret in secrets:
             line, source = _USERS[entry.kind]
-            lines = list(filter(None, str(secrets[entry.secret]).splitlines()))
+            lines = [text for text in str(secrets[entry.secret]).splitlines() if text]
             if not lines or not all(re.fullmatch(line, text) for text in lines):
                 setting = f"honeydue:secrets.{entry.secret}"
                 command = f"pulumi config set -s {{stack}} --secret --path {setting}"

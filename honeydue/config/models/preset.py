@@ -154,17 +154,16 @@ def with_stages(declared: Services) -> dict[str, Service]:
     `api`, the application is not honeyDue, and the services are returned unchanged.
     """
     stages = {
-        n: service.build.target
-        for n, service in declared.items()
+        name: service.build.target
+        for name, service in declared.items()
         if service.build and not service.repository
     }
-    known = TARGETS if "api" in stages.values() else ()
-    return {
-        name: service.model_copy(update={"stage": stages[name]})
-        if stages.get(name) in known
-        else service
-        for name, service in declared.items()
-    }
+    staged = dict(declared)
+    if "api" in stages.values():
+        for name, stage in stages.items():
+            if stage in TARGETS:
+                staged[name] = declared[name].model_copy(update={"stage": stage})
+    return staged
 
 
 def has_pages(service: Service) -> bool:
@@ -179,9 +178,11 @@ def database_setting(part: str, declared: Services) -> tuple[str, str]:
 
 def egress(service: Service, values: Mapping[str, str]) -> set[int]:
     """Return the database, SMTP and Apple push ports that the service is configured to use."""
-    ports = [values.get(name, "") for name in ("DB_PORT", "EMAIL_PORT")]
-    apple = {APNS_PORT} if service.secrets == ALL else set()
-    return apple | {int(port) for port in ports if port.isdecimal()}
+    configured = [values.get(name, "") for name in ("DB_PORT", "EMAIL_PORT")]
+    ports = {int(port) for port in configured if port.isdecimal()}
+    if service.secrets == ALL:
+        ports.add(APNS_PORT)
+    return ports
 
 
 def is_honeydue(declared: Services) -> bool:
@@ -224,12 +225,11 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
         return dict(environment) if service.secrets == ALL else {}
     readers = {variable.name: variable.targets for variable in ENVIRONMENT}
     readers |= dict.fromkeys(build_arguments(environment), ("admin",))
-    others = (target,) if service.secrets == ALL else ()
     return {
         name: value
         for name, value in environment.items()
         if target in readers.get(name, ())
-        or (others and (name not in readers or target == "admin"))
+        or (service.secrets == ALL and (name not in readers or target == "admin"))
     }
 
 
@@ -269,7 +269,9 @@ def connections_per_pod(database: DatabaseSettings, declared: Services) -> int:
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
     """Yield an error for each missing Backblaze B2 setting, if only some of them are set."""
     given = _B2 & {name for name, value in values.items() if value}
-    for name in _B2 - given if given else ():
+    if not given:
+        return
+    for name in _B2 - given:
         setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
         yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
 
@@ -296,7 +298,8 @@ def warnings(
         ("secrets", secrets, {secret.name for secret in SECRETS}),
     ):
         for name in sorted(set(names) - known):
-            for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
+            if matches := difflib.get_close_matches(name, known, n=1, cutoff=0.9):
+                meant = matches[0]
                 fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
                 yield (
                     (setting, name),

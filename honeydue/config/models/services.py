@@ -116,11 +116,16 @@ class Build(Section):
 
         Only the names of secrets are hashed, so rotating a token does not trigger a rebuild.
         """
-        stage = {} if self.target == service else {"--target": self.target or ""}
-        file = {} if self.dockerfile == "Dockerfile" else {"--file": self.dockerfile}
-        secrets = {f"--secret {name}": "" for name in self.secrets}
-        context = {} if self.context == "." else {"--context": self.context}
-        return content_hash(self.args | stage | context | file | secrets)
+        options = dict(self.args)
+        if self.target != service:
+            options["--target"] = self.target or ""
+        if self.context != ".":
+            options["--context"] = self.context
+        if self.dockerfile != "Dockerfile":
+            options["--file"] = self.dockerfile
+        for name in self.secrets:
+            options[f"--secret {name}"] = ""
+        return content_hash(options)
 
 
 class PreDeploy(Section):
@@ -194,14 +199,17 @@ class Middleware(Section):
         """The service that Traefik calls for error pages or forward authentication, if any."""
         if self.kind == "errors" and isinstance(service := self.options.get("service"), dict):
             return str(service.get("name"))
-        address = str(self.options.get("address")) if self.kind == "forwardAuth" else ""
-        inside = re.match(SERVICE_URL, address)
+        if self.kind != "forwardAuth":
+            return None
+        inside = re.match(SERVICE_URL, str(self.options.get("address")))
         return inside["name"] if inside else None
 
     @property
     def secret(self) -> str | None:
         """The name of the secret with the logins of a basicAuth or digestAuth middleware."""
-        name = self.options.get("secret") if self.kind in ("basicAuth", "digestAuth") else None
+        if self.kind not in ("basicAuth", "digestAuth"):
+            return None
+        name = self.options.get("secret")
         return name if isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) else None
 
 
@@ -301,10 +309,11 @@ class ServiceConfig(Section):
     def _all_or_names(cls, given: object) -> object:
         if given == ALL:
             return ALL
-        names = given if isinstance(given, list | tuple) else [None]
-        if not all(isinstance(n, str) and re.fullmatch(validators.VARIABLE, n) for n in names):
-            raise ValueError("must be all, or a list of names in honeydue:secrets")
-        return tuple(names)
+        if isinstance(given, list | tuple) and all(
+            isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) for name in given
+        ):
+            return tuple(given)
+        raise ValueError("must be all, or a list of names in honeydue:secrets")
 
     @field_validator("healthcheck", mode="before")
     @classmethod
@@ -312,13 +321,18 @@ class ServiceConfig(Section):
         """Accept a path, a command, or a command with Compose's prefix CMD or CMD-SHELL."""
         if isinstance(given, str) and re.fullmatch(r"/\S*", given):
             return given
-        match [str(_exact_text(word)) for word in given] if isinstance(given, list | tuple) else []:
+        words = []
+        if isinstance(given, list | tuple):
+            words = [str(_exact_text(word)) for word in given]
+        match words:
             case [] | ["CMD" | "CMD-SHELL" | "NONE"]:
                 raise ValueError("must be a path that begins with /, or a command as a list")
             case ["CMD-SHELL", *script]:
                 return "sh", "-c", " ".join(script)
-            case words:
-                return tuple(words[1:] if words[0] == "CMD" else words)
+            case ["CMD", *command]:
+                return tuple(command)
+            case _:
+                return tuple(words)
 
     @property
     def health_path(self) -> str:

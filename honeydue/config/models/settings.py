@@ -153,8 +153,12 @@ class Settings(Section):
     def direct_connection(self) -> Connection:
         """The database connection parameters, bypassing the pooler if `directHost` is set."""
         host, _, port = (self.database.direct_host or "").partition(":")
-        direct = {part: value for part, value in (("host", host), ("port", port)) if value}
-        return {**self.connection, **direct}
+        connection = dict(self.connection)
+        if host:
+            connection["host"] = host
+        if port:
+            connection["port"] = port
+        return connection
 
     def connection_of(self, service: Service) -> Connection:
         """Return the database connection parameters for a service or its `preDeploy` Job.
@@ -202,9 +206,12 @@ class Settings(Section):
 
     def secrets_of(self, service: Service) -> list[str]:
         """Return the sorted names of a service's secrets."""
-        names = set(self.secrets) if service.secrets == ALL else set()
-        of_redis = variables.OF_REDIS if REDIS in service.calls else ()
-        return sorted(names.union(service.pod_secrets, service.database, of_redis))
+        names = service.pod_secrets | set(service.database)
+        if service.secrets == ALL:
+            names.update(self.secrets)
+        if REDIS in service.calls:
+            names.update(variables.OF_REDIS)
+        return sorted(names)
 
     def secret_variables_of(self, service: Service) -> list[str]:
         """Return the names of the secrets that a service gets as environment variables.

@@ -183,11 +183,12 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
         entry_collections = [_collection(discovery, entry["inputs"]) for entry in entries_now]
         collections = list({*entry_collections, *_ACTIVE.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
-        drifts = [
+        comparisons = [
             pool.submit(_compare_one, cluster, entry, collection, live[collection], expected)
             for entry, collection in zip(entries_now, entry_collections, strict=True)
         ]
-    return [*filter(None, (drift.result() for drift in drifts)), *_left_over(entries, live)]
+    drifts = [drift for comparison in comparisons if (drift := comparison.result())]
+    return [*drifts, *_left_over(entries, live)]
 
 
 def _left_over(
@@ -231,13 +232,17 @@ def _collection(discovery: Mapping[str, Mapping[str, Manifest]], manifest: Manif
 def _resources(cluster: Cluster, root: str) -> dict[str, Manifest]:
     """Return the discovery entries of an API version, keyed by kind."""
     response = cluster.request("GET", root, also_ok=(404,))
-    resources = response.json["resources"] if response.ok else []
+    if not response.ok:
+        return {}
+    resources = response.json["resources"]
     return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
 
 
 def _list(cluster: Cluster, collection: str) -> dict[str, Manifest]:
     response = cluster.request("GET", collection, also_ok=(404,))
-    return {name_in(item): item for item in (response.json["items"] if response.ok else ())}
+    if not response.ok:
+        return {}
+    return {name_in(item): item for item in response.json["items"]}
 
 
 def _compare_one(
@@ -255,7 +260,8 @@ def _compare_one(
     if not live:  # A patch cannot recreate an object that we do not own.
         return None if is_patch else Drift(kind, where, manifest, {}, urn=entry["urn"])
     is_whole = kind in _WHOLE and not is_patch
-    manifest = adjusted(manifest, live) if is_whole else manifest
+    if is_whole:
+        manifest = adjusted(manifest, live)
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = list(_differences(declared, live["metadata"], whole=False, at="object"))
     if any(_differences(manifest, live, whole=True)):  # The differences may be just defaults.

@@ -95,7 +95,9 @@ def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
 
     This keeps a deploy from overwriting a manual change that was made after the deploy started.
     """
-    now = generations(workloads(cluster)) if earlier else {}
+    if not earlier:
+        return
+    now = generations(workloads(cluster))
     for (kind, name), generation in earlier.items():
         if now.get((kind, name)) != generation:
             what = f"{name} was changed manually during this run, and was left as it is"
@@ -133,7 +135,9 @@ def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
     (kubernetes.io/docs/reference/using-api/server-side-apply).
     """
     response = cluster.request("GET", drift.path, also_ok=(404,))
-    managers = writers(response.json) if response.ok else []
+    if not response.ok:
+        return
+    managers = writers(response.json)
     foreign = list(filter(is_foreign, managers))
     if not foreign:
         return

@@ -91,7 +91,9 @@ class Revision(Stored):
         return self.status not in ("pending", "failed")
 
     def __str__(self) -> str:
-        return f"revision {self.number}" + (f" ({self.commit})" if self.commit else "")
+        if self.commit:
+            return f"revision {self.number} ({self.commit})"
+        return f"revision {self.number}"
 
 
 class Origin(NamedTuple):
@@ -294,7 +296,9 @@ class History(Stored):
         if self.revisions and self.revisions[-1].status == "pending":
             reason = "the Pulumi update ended before it could record a result"
             earlier = self.failed(reason, "interruption")
-        old_values = self.replaced | ({revision.number: dict(replaced)} if replaced else {})
+        old_values = dict(self.replaced)
+        if replaced:
+            old_values[revision.number] = dict(replaced)
         return self.model_copy(
             update={
                 "revisions": [*earlier.revisions, revision],

@@ -20,7 +20,9 @@ class Step:
     """What the operator accepts by running the command."""
 
     def __str__(self) -> str:
-        return ": ".join(filter(None, (self.purpose, self.command)))
+        if self.purpose and self.command:
+            return f"{self.purpose}: {self.command}"
+        return self.purpose or self.command
 
 
 @dataclass(frozen=True)
@@ -33,9 +35,11 @@ class Advice:
 
     def render(self, after: str = "") -> str:
         """Format the advice as the text of a `fix:`. `after` is an error's own fix, if any."""
-        lines = [after, "choose one of these:" if self.is_decision and self.steps[1:] else ""]
+        lines = [after]
+        if self.is_decision and len(self.steps) > 1:
+            lines.append("choose one of these:")
         for step in self.steps:
             is_obvious = step.command and not (any(lines) or self.is_decision)
             lines.append(step.command if is_obvious else str(step))
             lines += (f"  DANGER: {danger}" for danger in step.dangers)
-        return NEXT_LINE.join(filter(None, lines))
+        return NEXT_LINE.join(line for line in lines if line)

@@ -58,7 +58,8 @@ def dangers(plan: Plan) -> list[Danger]:
     found = [*_stale_file(plan), *_unwanted_commits(plan), *_manual_changes(plan)]
     found += _live_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
-    for revision in history.live[-1:] if plan.code_only else history.live:
+    compared = history.live[-1:] if plan.code_only else history.live
+    for revision in compared:
         live = history.release_of(revision)
         found += _returning_secrets(plan, revision, changes.ENCRYPTED)
         found += _database_changes(live, plan.release)
@@ -199,7 +200,9 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
 
 
 def _targeted_changes(plan: Plan) -> Iterator[Danger]:
-    for revision in reversed(plan.history.revisions) if plan.is_rollback else ():
+    if not plan.is_rollback:
+        return
+    for revision in reversed(plan.history.revisions):
         if revision.action != "targeted":
             break
         for name in revision.changed:
@@ -211,14 +214,16 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
-    for last in plan.history.unfinished[-1:]:
-        settings = plan.history.release_of(last).settings
-        is_from_file = last.action == "rebuild" and not last.rollback_to
-        if is_from_file and changes.difference(settings, plan.release.settings):
-            yield Danger(
-                DangerKind.UNFINISHED_REBUILD,
-                "the settings of an unfinished `ops rebuild --from-file` will be reverted",
-            )
+    if not plan.history.unfinished:
+        return
+    last = plan.history.unfinished[-1]
+    settings = plan.history.release_of(last).settings
+    is_from_file = last.action == "rebuild" and not last.rollback_to
+    if is_from_file and changes.difference(settings, plan.release.settings):
+        yield Danger(
+            DangerKind.UNFINISHED_REBUILD,
+            "the settings of an unfinished `ops rebuild --from-file` will be reverted",
+        )
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:

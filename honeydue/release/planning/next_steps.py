@@ -218,8 +218,9 @@ def _service(situation: Situation, finding: Finding) -> Advice:
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
     if history.release_attempts and finding.change is None:  # Otherwise the fix is a deploy.
         recovery = _recovery(situation)  # It may need no decision once the service works.
-        others = () if recovery.is_decision else recovery.steps
-        return replace(advice, steps=[*advice.steps, *others])
+        if recovery.is_decision:
+            return advice
+        return replace(advice, steps=[*advice.steps, *recovery.steps])
     if finding.kind is Kind.RELEASE and history.unfinished:
         return _recovery(situation)
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
@@ -241,7 +242,8 @@ def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
     steps = [danger.alternative for danger in dangers(plan) if danger.alternative]
     purpose = f"{fix.purpose}, and also apply your stack file's {edits}" if edits else fix.purpose
     steps.append(_with_consent(plan, purpose, fix.command))
-    steps += [Step("or first remove those changes from the stack file")] if edits else []
+    if edits:
+        steps.append(Step("or first remove those changes from the stack file"))
     return Advice(list(dict.fromkeys(steps)), is_decision=True)
 
 
@@ -267,16 +269,15 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
         lambda revision: revision.release == history.targets[-1].release, history.targets[::-1]
     )
     deploy = history.source_of(list(same)[-1])
-    previous = restore.earlier(history, history.deployed)[:1]
-    if not previous or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
+    earlier = restore.earlier(history, history.deployed)
+    if not earlier or situation.now - datetime.fromisoformat(deploy.time) > RECENT:
         return None
     is_edited = any(name.startswith(f"services.{service}.") for name in deploy.changed)
     is_migrated = deploy.migrations and service in deploy.images
-    return (
-        previous[0]
-        if is_edited or is_migrated or _replaces_pods(history, previous, service)
-        else None
-    )
+    previous = earlier[0]
+    if is_edited or is_migrated or _replaces_pods(history, [previous], service):
+        return previous
+    return None
 
 
 def _recovery(situation: Situation) -> Advice:
@@ -293,7 +294,8 @@ def _recovery(situation: Situation) -> Advice:
 
 
 def _besides_a_restore(history: History) -> Iterator[Step]:
-    for last in history.unfinished[-1:]:
+    if history.unfinished:
+        last = history.unfinished[-1]
         if not last.rollback_to and last.cause != "release":
             yield Step(f"or rerun the {last.action} to resume it")
     if sum(bool(run.rollback_to) for run in history.attempts) > 1:
@@ -360,7 +362,9 @@ def without_the_image(situation: Situation, rollback: Plan) -> Advice:
 def _with_consent(plan: Plan, purpose: str, command: str) -> Step:
     """Return a step that lists the plan's dangers, and accepts them so that it is not refused."""
     found = tuple(danger.text for danger in dangers(plan))
-    return Step(purpose, command + (" --allow-danger" if found else ""), found)
+    if found:
+        command += " --allow-danger"
+    return Step(purpose, command, found)
 
 
 # Alternatives to a dangerous plan
@@ -385,7 +389,9 @@ def safer_steps(
 
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
     """Offer a deploy that keeps a manual scaling or pause, because a restore ignores the file."""
-    for drift in (drift for drift in plan.reverted_changes if drift.adoption):
+    for drift in plan.reverted_changes:
+        if not drift.adoption:
+            continue
         command = f"{drift.adoption} && {suggest.ops('deploy --settings-only')}"
         step = Step(f"to keep {drift.name} {drift.kept_state}", command)
         yield from _deploying(situation, step, dict(drift.setting)).steps
@@ -447,9 +453,13 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     yield Step("to fix the code, commit the fix, then", suggest.ops("deploy"))
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
-    others = [intended, *([] if migrations else restore.earlier(history, target))]
-    for other in [revision for revision in others if revision.release not in history.failures][:1]:
-        yield from _rollback(situation, other, f"to return to {other}")
+    others = [intended]
+    if not migrations:
+        others += restore.earlier(history, target)
+    for other in others:
+        if other.release not in history.failures:
+            yield from _rollback(situation, other, f"to return to {other}")
+            break
     yield from _migrated_release(situation, failed)
     yield from _rollback(situation, target, "if an outage, such as the database's, was the cause")
     yield from _backups(target, migrations)
@@ -463,21 +473,24 @@ def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
     """Offer the failed deploy that migrated, if only a service other than the broken one failed."""
     history = situation.history
-    for revision in [
-        revision for revision in history.unfinished if revision.migrations and revision.went_live
-    ][-1:]:
-        if revision.failed_service not in revision.images.keys() - {failed.failed_service}:
-            return
-        release, file = history.release_of(revision), situation.file or history.config
-        change = restore.code_to_set(file, release.settings)
-        change[f"{SERVICES}.{revision.failed_service}.replicas"] = 0
-        edited = replace(situation, file=changes.applied(file, change))
-        if plan := _plan_of_the_file(edited, release):
-            deploy = suggest.ops(f"deploy {revision.commit or '--settings-only'}")
-            change.pop(changes.RELEASE, None)
-            purpose = f"to run {revision}, which migrated the database, without its {revision.failed_service}"
-            line = " && ".join([*restore.config_commands(change), deploy])
-            yield _with_consent(plan, purpose, line)
+    migrated = [run for run in history.unfinished if run.migrations and run.went_live]
+    if not migrated:
+        return
+    revision = migrated[-1]
+    if revision.failed_service not in revision.images.keys() - {failed.failed_service}:
+        return
+    release, file = history.release_of(revision), situation.file or history.config
+    change = restore.code_to_set(file, release.settings)
+    change[f"{SERVICES}.{revision.failed_service}.replicas"] = 0
+    edited = replace(situation, file=changes.applied(file, change))
+    if plan := _plan_of_the_file(edited, release):
+        deploy = suggest.ops(f"deploy {revision.commit or '--settings-only'}")
+        change.pop(changes.RELEASE, None)
+        purpose = (
+            f"to run {revision}, which migrated the database, without its {revision.failed_service}"
+        )
+        line = " && ".join([*restore.config_commands(change), deploy])
+        yield _with_consent(plan, purpose, line)
 
 
 def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]:
@@ -487,10 +500,15 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
     the migration. If `target` was itself a restore, older migrations may be at fault too, but
     their backup loses more.
     """
+    if not migrations:
+        return
     first = list({str(revision.images): revision for revision in reversed(migrations)}.values())
     first.sort(key=lambda revision: revision.number)
     newer = [revision for revision in first if revision.number > target.number]
-    for revision in {revision.number: revision for revision in (*newer[:1], *first[:1])}.values():
+    offered = [first[0]]
+    if newer and newer[0].number != first[0].number:
+        offered.insert(0, newer[0])
+    for revision in offered:
         purpose = (
             f"to restore a backup from before {revision}, and lose all later writes, choose one"
         )
@@ -514,7 +532,9 @@ def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step
     taken_by = next(
         (revision.number for revision in history.revisions if revision.backup == backup), 0
     )
-    for before in [revision for revision in history.targets if revision.number < taken_by][-1:]:
+    earlier = [revision for revision in history.targets if revision.number < taken_by]
+    if earlier:
+        before = earlier[-1]
         intended = history.intended_release
         code = restore.code_to_set(file, history.release_of(before).settings)
         if code or (intended and intended.images != before.images):

@@ -159,7 +159,7 @@ class Plan:
         if self.operation.no_migration:
             return []
         history, deployed_jobs = self.history, services.pre_deploy_jobs(self.deployed_services)
-        releases = filter(None, (history.current, history.intended_release))
+        releases = [release for release in (history.current, history.intended_release) if release]
         done = [_migration(release, job) for release in releases for job in deployed_jobs]
         jobs = services.pre_deploy_jobs(self.settings.services)
         return [job for job in jobs if _migration(self.release, job) not in done]
@@ -319,7 +319,9 @@ class Plan:
     def _replaced(self) -> dict[str, Any]:
         """The deployed value of each setting that will change. Commits are compared by age."""
         deployed = self.history.config
-        paths = changes.difference(deployed, self.settings.config) if deployed else {}
+        if not deployed:
+            return {}
+        paths = changes.difference(deployed, self.settings.config)
         kept = (path for path in paths if path in self.changes and not changes.is_commit(path))
         return {path: changes.value(deployed, path) for path in kept}
 

@@ -61,7 +61,9 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
     After a restore of revision N, the list continues backwards from N. After one with
     `--code-only`, it begins with N, whose settings have not been restored yet.
     """
-    before = history.source_of(revision).number + revision.code_only
+    before = history.source_of(revision).number
+    if revision.code_only:
+        before += 1
     rejected, commits = {revision.release}, history.rolled_back_commits
     found = []
     for target in reversed(history.targets):
@@ -74,8 +76,8 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
 
 def _previous(history: History) -> Revision:
     assert history.deployed
-    for revision in earlier(history, history.deployed):
-        return revision
+    if candidates := earlier(history, history.deployed):
+        return candidates[0]
     raise OpsError(
         "no earlier release to roll back to: every older one is the same as "
         f"{history.deployed}, has failed, or was rolled back",
@@ -147,8 +149,10 @@ def code_to_set(file: Config, release: Config) -> dict[str, Any]:
     paths = [RELEASE]
     for name in release.get(SERVICES) or ():
         service = changes.value(file, f"{SERVICES}.{name}")
-        paths += [f"{SERVICES}.{name}.image"] if changes.value(service, "image") else []
-        paths += [f"{SERVICES}.{name}.build.commit"] if changes.value(service, "build.path") else []
+        if changes.value(service, "image"):
+            paths.append(f"{SERVICES}.{name}.image")
+        if changes.value(service, "build.path"):
+            paths.append(f"{SERVICES}.{name}.build.commit")
     old = {path: changes.value(release, path) for path in paths}
     return {path: new for path, new in old.items() if new and new != changes.value(file, path)}
 
@@ -156,9 +160,13 @@ def code_to_set(file: Config, release: Config) -> dict[str, Any]:
 def config_commands(change: Change) -> Iterator[str]:
     """Yield the `pulumi config set` commands that apply this change to the stack file."""
     for path, new in change.items():
-        # Without a type, Pulumi would store a commit such as 1234567 as a number.
-        options = "--type string --path " if isinstance(new, str) else "--path "
-        options = "" if path == RELEASE else options
+        if path == RELEASE:
+            options = ""
+        elif isinstance(new, str):
+            # Without a type, Pulumi would store a commit such as 1234567 as a number.
+            options = "--type string --path "
+        else:
+            options = "--path "
         yield suggest.pulumi(f"config set {options}{path} {shlex.quote(str(new))}")
 
 

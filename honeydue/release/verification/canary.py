@@ -154,8 +154,10 @@ class _Sample:
             self._logged.update(
                 request for request in log.requests if request.at >= self.trial.since
             )
-            self._read_at = now if log.is_complete else self._read_at
-            self.was_read |= log.is_readable
+            if log.is_complete:
+                self._read_at = now
+            if log.is_readable:
+                self.was_read = True
             self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
         old = traffic.served_by(self._old_pods, self._logged)
         polls = self.trial.baseline.long_polls | long_polls(old)

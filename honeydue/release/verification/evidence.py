@@ -43,9 +43,8 @@ def explain(
     """
     mask = masking(cluster)
     lines = [what, *describe_endpoints(cluster, requests)]
-    lines += [
-        f"| {line}" for pod in pods[:1] for line in last_log_lines(cluster, name_of(pod), mask, 5)
-    ]
+    if pods:
+        lines += [f"| {line}" for line in last_log_lines(cluster, name_of(pods[0]), mask, 5)]
     return ReleaseError("\n  ".join(lines), service=label(pods[0]) if pods else "")
 
 
@@ -68,12 +67,16 @@ def describe_endpoints(cluster: Cluster, requests: Collection[Request]) -> list[
     counts = Counter(
         (request.outcome, request.endpoint) for request in requests if request.outcome != "ok"
     )
-    mask = masking(cluster) if counts else str
+    if not counts:
+        return []
+    mask = masking(cluster)
     lines = [
         f"{count} {outcome}: {mask(endpoint)[:120]}"
         for (outcome, endpoint), count in counts.most_common(5)
     ]
-    return [*lines, f"and {len(counts) - 5} more paths"] if len(counts) > 5 else lines
+    if len(counts) > 5:
+        lines.append(f"and {len(counts) - 5} more paths")
+    return lines
 
 
 def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> Path | None:
@@ -107,8 +110,10 @@ def _describe(cluster: Cluster, pod: Pod, events: Sequence[Event]) -> Iterator[s
         if event.involvedObject.name == name:
             yield f"{event.lastTimestamp or event.eventTime} {event.reason}: {event.message}"
     for container in container_statuses(pod):
-        for previous in ("true", "false") if container.restartCount else ("false",):
-            when = ", before its last restart" if previous == "true" else ""
-            yield f"--- container {container.name} ({container.image}){when}"
-            options = {"container": container.name, "previous": previous, "timestamps": "true"}
-            yield cluster.log(name, tailLines=LOG_LINES, **options)
+        title = f"--- container {container.name} ({container.image})"
+        options = {"container": container.name, "timestamps": "true"}
+        if container.restartCount:
+            yield f"{title}, before its last restart"
+            yield cluster.log(name, tailLines=LOG_LINES, previous="true", **options)
+        yield title
+        yield cluster.log(name, tailLines=LOG_LINES, previous="false", **options)

@@ -103,10 +103,11 @@ class Verification:
         """
         plan = self._plan
         self._save_suspect_pods()
-        for deployment in self._cluster.all(Deployment) if plan.history.unfinished else ():
-            if is_in_canary(deployment):
-                report(f"{label(deployment)}: removing the canary of the interrupted run")
-                canary.abort(self._cluster, label(deployment))
+        if plan.history.unfinished:
+            for deployment in self._cluster.all(Deployment):
+                if is_in_canary(deployment):
+                    report(f"{label(deployment)}: removing the canary of the interrupted run")
+                    canary.abort(self._cluster, label(deployment))
         if self._period:
             self._earlier_pods = [pod for pod in self._cluster.all(Pod) if not is_terminating(pod)]
 
@@ -212,7 +213,9 @@ class Verification:
             observation.pods, _ = rollout.new_and_old_pods(self._cluster, name, with_ended=True)
             if self._template(name) != observation.template:
                 raise OpsError(f"{name} was changed manually while its pods were being verified")
-            for pod in observation.pods if observation.has_new_pods else ():
+            if not observation.has_new_pods:
+                continue
+            for pod in observation.pods:
                 if is_true(pod, "Ready"):
                     observation.since = observation.since or time.monotonic()
                     observation.exits.setdefault(uid_of(pod), health.exit_count(pod.to_dict()))
@@ -269,9 +272,7 @@ class Verification:
         }
         if self._plan.affects_the_schema or REDIS in self._observations:
             # The migration finished before the first rollout began.
-            starts = filter(
-                None, (observation.since for observation in self._observations.values())
-            )
+            starts = [observed.since for observed in self._observations.values() if observed.since]
             since = min(starts, default=time.monotonic())
             for name in self._public_services:
                 kept = _Observation(self._template(name), since=since, has_new_pods=False)
@@ -287,7 +288,9 @@ class Verification:
         A pod is new if it was created during this Pulumi run. If the deploy changes the
         application's images or settings, every pod in `observation` is treated as new.
         """
-        kept = set() if self._plan.changes_the_release else set(map(uid_of, self._earlier_pods))
+        if self._plan.changes_the_release:
+            return bool(observation.pods)
+        kept = {uid_of(pod) for pod in self._earlier_pods}
         return any(uid_of(pod) not in kept for pod in observation.pods)
 
     def _judge(self, name: str) -> str:
@@ -303,7 +306,9 @@ class Verification:
         own = traffic.served_by(pods, log.requests)
         own = requests.with_long_polls(own, self._baselines[name].long_polls)
         self._judge_requests(name, pods, own)
-        return describe(own) + ("" if log.is_complete else ", but an access log was unreadable")
+        if not log.is_complete:
+            return f"{describe(own)}, but an access log was unreadable"
+        return describe(own)
 
     def _judge_requests(self, name: str, pods: list[Pod], own: list[Request]) -> None:
         baseline = self._baselines[name]

@@ -85,9 +85,10 @@ def public_urls(declared: Services) -> list[str]:
 def _check(route: Route, declared: Services) -> UrlCheck:
     chain = middlewares.applying_to(route, declared)
     is_required = route.path in declared[route.service_name].smoke_test
+    by_kind = _STATUSES if is_required else _TOLERATED
     statuses: list[int] = []
     for entry in chain:
-        statuses += (_STATUSES if is_required else _TOLERATED).get(entry.kind, ())
+        statuses += by_kind.get(entry.kind, ())
         if status := entry.options.get("rejectStatusCode"):
             statuses.append(status)
     url = f"https://{route.host}{route.path}"
