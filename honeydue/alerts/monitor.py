@@ -206,9 +206,6 @@ class Monitor:
                 logged += requests.read_access_log(log)
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
                 yield _failed_check(name, _reason(error))
-        yield from self._error_rates(logged)
-
-    def _error_rates(self, logged: Sequence[requests.Request]) -> Iterator[Problem]:
         pods = self._pods()
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]

@@ -65,15 +65,9 @@ def follow(
         if is_active(pods):
             active_at = time.monotonic()
         if (idle := time.monotonic() - active_at) > FAILURE_SECONDS:
-            _require_start(cluster, job, pods, title, timed_out=idle > start_seconds)
+            problem = next(iter(diagnose(Objects(pods=pods, events=cluster.all(Event)))), None)
+            if idle > start_seconds or (problem and problem.permanent):
+                error = explain(cluster, f"{title} cannot start", problem)
+                jobs.delete(cluster, job)  # Prevent it from starting later, unattended.
+                raise error if problem else OpsError(error.what, suggest.ops("status"))
         time.sleep(1)
-
-
-def _require_start(
-    cluster: Cluster, job: Job, pods: Sequence[Pod], title: str, *, timed_out: bool
-) -> None:
-    problem = next(iter(diagnose(Objects(pods=pods, events=cluster.all(Event)))), None)
-    if timed_out or (problem and problem.permanent):
-        error = explain(cluster, f"{title} cannot start", problem)
-        jobs.delete(cluster, job)  # Prevent it from starting later, unattended.
-        raise error if problem else OpsError(error.what, suggest.ops("status"))

@@ -322,21 +322,17 @@ def _secret_files(service: Service, secret: pulumi.Input[str], keys: Sequence[st
         paths = dict(zip(keys, keys, strict=True))
         for path in [path for path in single if path.startswith(f"{folder}/")]:
             paths[posixpath.relpath(path, folder)] = single.pop(path)
-        mounts.append(_secret_folder(f"secrets-{number}", folder, secret, paths))
+        name = f"secrets-{number}"
+        items: list[core.KeyToPathArgsDict] = [{"key": paths[path], "path": path} for path in paths]
+        volume: core.VolumeArgsDict = {
+            "name": name,
+            "secret": {"secret_name": secret, "items": items},
+        }
+        mounts.append((volume, [_read_only_mount(name, folder)]))
     if single:
         volume_mounts = [_read_only_mount("secrets", path, key) for path, key in single.items()]
         mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, volume_mounts))
     return mounts
-
-
-def _secret_folder(
-    name: str, folder: str, secret: pulumi.Input[str], keys: dict[str, str]
-) -> Mount:
-    """Return a mount of a Secret as a directory. `keys` maps file paths to Secret keys."""
-    items: list[core.KeyToPathArgsDict] = [{"key": keys[path], "path": path} for path in keys]
-    return {"name": name, "secret": {"secret_name": secret, "items": items}}, [
-        _read_only_mount(name, folder)
-    ]
 
 
 def _spread(name: str) -> core.TopologySpreadConstraintArgsDict:

@@ -303,7 +303,11 @@ class _Pod:
             # The other containers wait while an init container runs.
             is_init = status in (status_of(self.pod).initContainerStatuses or ())
             return None if is_init else self._running(status, state.running.startedAt)
-        return self._not_running(status, state)
+        waiting = state.waiting or ContainerStateWaiting()
+        if waiting.reason == "CrashLoopBackOff" or state.terminated:
+            is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job reports the failure.
+            return None if is_job else self._crashed(status)
+        return self._waiting(waiting.reason or "", waiting.message or "", status.image)
 
     def _restarting(self) -> Finding | None:
         """Report a pod that keeps crashing but looks healthy between crashes."""
@@ -311,13 +315,6 @@ class _Pod:
         if not in_app_namespace(self.pod) or not health.keeps_restarting(pod, self.now):
             return None
         return self._finding("keeps restarting", "", health.describe_restarts(pod))
-
-    def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
-        waiting = state.waiting or ContainerStateWaiting()
-        if waiting.reason == "CrashLoopBackOff" or state.terminated:
-            is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job reports the failure.
-            return None if is_job else self._crashed(status)
-        return self._waiting(waiting.reason or "", waiting.message or "", status.image)
 
     def _waiting(self, reason: str, message: str, image: str) -> Finding | None:
         if "Image" in reason:

@@ -102,11 +102,8 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         cause, fix = _explain_service_error(error, stack)
     else:
         cause, fix = _explain_section_error(error, names, known, stack)
-    return Problem(_key(place), cause, fix, _holds_a_secret(names, known))
-
-
-def _holds_a_secret(names: tuple[str, ...], known: Fields) -> bool:
-    return names[:1] == ("secrets",) or (names in known and is_secret(known[names]))
+    holds_a_secret = names[:1] == ("secrets",) or (names in known and is_secret(known[names]))
+    return Problem(_key(place), cause, fix, holds_a_secret)
 
 
 def _explain_section_error(

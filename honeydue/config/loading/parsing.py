@@ -202,15 +202,18 @@ def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
             if value and not is_encrypted:
                 yield place, "is not encrypted; if it was ever committed, revoke it", ""
         elif is_encrypted:
-            yield from _plaintext_required(place)
-
-
-def _plaintext_required(place: Place) -> Iterator[Error]:
-    if place[0] in ("environment", "services"):
-        cause = "is encrypted, but pods will get it in plaintext; move secrets to honeydue:secrets"
-        yield place, cause, REMOVE
-    elif release_settings.is_release_setting(f"honeydue:{'.'.join(names_in(place))}"):
-        yield place, "must not be encrypted: a rollback would write it back in plaintext", ""
+            if place[0] in ("environment", "services"):
+                cause = (
+                    "is encrypted, but pods will get it in plaintext; "
+                    "move secrets to honeydue:secrets"
+                )
+                yield place, cause, REMOVE
+            elif release_settings.is_release_setting(f"honeydue:{'.'.join(names_in(place))}"):
+                yield (
+                    place,
+                    "must not be encrypted: a rollback would write it back in plaintext",
+                    "",
+                )
 
 
 def _misparsed_numbers(

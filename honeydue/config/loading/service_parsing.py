@@ -79,18 +79,6 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     """
     if not isinstance(given, dict) or not given:
         return {}, [((), "must define at least one service", Advice(f"see the examples in {BOOK}"))]
-    configs, errors = _read_configs(given)
-    names = sorted(configs, key=lambda name: (not configs[name].primary, name))
-    declared = {name: _complete(name, configs, zone, suffix) for name in names}
-    for name in names:
-        errors += _at(name, list(_check(name, given, configs, declared, zone)))
-    primaries = [name for name in names if configs[name].primary]
-    for name in primaries[1:]:
-        errors.append(((name, "primary"), f"{primaries[0]} is already the primary service", REMOVE))
-    return declared, [*errors, *order.errors(declared)]
-
-
-def _read_configs(given: Mapping[str, Any]) -> tuple[dict[str, ServiceConfig], list[Error]]:
     errors: list[Error] = []
     configs: dict[str, ServiceConfig] = {}
     for name, fields in given.items():
@@ -102,7 +90,14 @@ def _read_configs(given: Mapping[str, Any]) -> tuple[dict[str, ServiceConfig], l
         else:
             configs[name], invalid = _read_config(fields)
             errors += _at(name, invalid)
-    return configs, errors
+    names = sorted(configs, key=lambda name: (not configs[name].primary, name))
+    declared = {name: _complete(name, configs, zone, suffix) for name in names}
+    for name in names:
+        errors += _at(name, list(_check(name, given, configs, declared, zone)))
+    primaries = [name for name in names if configs[name].primary]
+    for name in primaries[1:]:
+        errors.append(((name, "primary"), f"{primaries[0]} is already the primary service", REMOVE))
+    return declared, [*errors, *order.errors(declared)]
 
 
 def _check(
@@ -117,7 +112,6 @@ def _check(
     written = {field: value for field, value in fields.items() if value is not None}
     yield from _source(service, written, configs)
     yield from _contradictions(configs[name], written)
-    yield from _suspension(service, written)
     yield from _calls(configs[name], given)
     yield from _calls_of_pre_deploy(service)
     yield from _hosts(service, declared, zone)
@@ -240,10 +234,7 @@ def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterat
             "scheduled tasks from running twice, so remove it only if the service prevents that"
         )
         yield ("replicas",), cause, "1"
-
-
-def _suspension(service: Service, written: Mapping[str, Any]) -> Iterator[Error]:
-    if service.suspend and "schedule" not in written:
+    if config.suspend and "schedule" not in written:
         fix = Advice("remove it. To stop this service, set replicas: 0")
         yield ("suspend",), "applies only to a service with a schedule", fix
 

@@ -290,16 +290,16 @@ def _recovery(situation: Situation) -> Advice:
         return Advice(list(_options(situation, failed)), is_decision=True)
     purpose = f"to restore {history.revision(intended.revision)}"
     advice = _restore(situation, intended, purpose, suggest.ops(action))
-    return replace(advice, steps=[*advice.steps, *_besides_a_restore(history)])
-
-
-def _besides_a_restore(history: History) -> Iterator[Step]:
+    steps = list(advice.steps)
     if history.unfinished:
         last = history.unfinished[-1]
         if not last.rollback_to and last.cause != "release":
-            yield Step(f"or rerun the {last.action} to resume it")
+            steps.append(Step(f"or rerun the {last.action} to resume it"))
     if sum(bool(run.rollback_to) for run in history.attempts) > 1:
-        yield Step("if it keeps failing, roll back to another revision", suggest.ops("releases"))
+        steps.append(
+            Step("if it keeps failing, roll back to another revision", suggest.ops("releases"))
+        )
+    return replace(advice, steps=steps)
 
 
 def _first_deploy(history: History) -> Advice:

@@ -37,7 +37,7 @@ from honeydue.diagnostics.urls import logged_path
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.health import requests
 from honeydue.health.comparison import Baseline
-from honeydue.health.requests import Counts, Request, describe
+from honeydue.health.requests import Counts, describe
 from honeydue.local.waiting import Report
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification import canary, evidence, smoke_test
@@ -304,14 +304,8 @@ class Verification:
         if not (log.is_readable or self._plan.target):
             raise PlatformError(canary.unreadable_log(name) + self._anyway)
         own = traffic.served_by(pods, log.requests)
-        own = requests.with_long_polls(own, self._baselines[name].long_polls)
-        self._judge_requests(name, pods, own)
-        if not log.is_complete:
-            return f"{describe(own)}, but an access log was unreadable"
-        return describe(own)
-
-    def _judge_requests(self, name: str, pods: list[Pod], own: list[Request]) -> None:
         baseline = self._baselines[name]
+        own = requests.with_long_polls(own, baseline.long_polls)
         if baseline.rejects(own) and (self._has_complete_baseline or not self._plan.target):
             what = f"{name}: more requests fail than before the release"
             what += f"\n  now:    {describe(own)}\n  before: {describe(baseline.requests)}"
@@ -323,6 +317,9 @@ class Verification:
         if symptom := requests.symptom(own):
             what = f"{name}: {symptom}, but the release is kept. To check: {suggest.ops('status')}"
             pulumi.log.warn("\n  ".join([what, *evidence.describe_endpoints(self._cluster, own)]))
+        if not log.is_complete:
+            return f"{describe(own)}, but an access log was unreadable"
+        return describe(own)
 
     def _require_ready(self, name: str, pods: list[Pod]) -> None:
         if not pods:
