@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from honeydue.config.loading import service_parsing
+from honeydue.config.loading import preset_checks, service_parsing, variable_checks
 from honeydue.config.models import preset, services, variables
 from honeydue.config.models.base import REMOVE, Advice, Error, Place
 from honeydue.config.models.database import PARTS
@@ -35,11 +35,11 @@ def variable_errors(
     Variables that `ops init` imported from a previous cluster are exempt from validation until
     they change. `inherited` holds their hashes.
     """
-    errors = list(variables.errors(values, declared))
+    errors = list(variable_checks.errors(values, declared))
     if preset.is_honeydue(declared):
-        errors += preset.errors(section, values)
+        errors += preset_checks.errors(section, values)
     if section == "secrets":
-        errors += variables.missing_secrets(values, declared)
+        errors += variable_checks.missing_secrets(values, declared)
     return [
         ((section, *place), cause, suggestion)
         for place, cause, suggestion in _without_inherited(errors, values, inherited)
@@ -51,7 +51,7 @@ def errors(settings: Settings) -> Iterator[Error]:
     if preset.is_honeydue(settings.services):
         values = settings.environment | settings.secret_values
         yield from _without_inherited(
-            preset.mismatches(values), values, settings.inherited.get_secret_value()
+            preset_checks.mismatches(values), values, settings.inherited.get_secret_value()
         )
     yield from _database_errors(settings)
     yield from _duplicate_variables(settings)
@@ -121,7 +121,7 @@ def warnings(settings: Settings) -> Iterator[Error]:
     declared = settings.services
     if preset.is_honeydue(declared):
         share = preset.connections_per_pod(settings.database, declared)
-        yield from preset.warnings(settings.environment, settings.secrets, share)
+        yield from preset_checks.warnings(settings.environment, settings.secrets, share)
     elif settings.preset:
         fix = Advice("set build.target to api on the honeyDue API service, or remove the preset")
         yield ("preset",), "has no effect: no service builds the Dockerfile stage api", fix

@@ -10,7 +10,8 @@ from typing import Any, Final
 from pydantic import ValidationError
 
 from honeydue.config import stacks
-from honeydue.config.models import middlewares, order
+from honeydue.config.loading import middleware_checks
+from honeydue.config.models import order
 from honeydue.config.models.base import REMOVE, Advice, Error, Place, errors_of
 from honeydue.config.models.services import (
     IMAGE,
@@ -25,6 +26,7 @@ from honeydue.config.models.services import (
     Service,
     ServiceConfig,
     Services,
+    pre_deploy_jobs,
     service_for,
 )
 from honeydue.config.models.variables import in_order
@@ -97,7 +99,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     primaries = [name for name in names if configs[name].primary]
     for name in primaries[1:]:
         errors.append(((name, "primary"), f"{primaries[0]} is already the primary service", REMOVE))
-    return declared, [*errors, *order.errors(declared)]
+    return declared, [*errors, *_pre_deploy_cycles(declared)]
 
 
 def _check(
@@ -115,7 +117,7 @@ def _check(
     yield from _calls(configs[name], given)
     yield from _calls_of_pre_deploy(service)
     yield from _hosts(service, declared, zone)
-    yield from middlewares.errors(service, declared)
+    yield from middleware_checks.errors(service, declared)
     yield from _health_checks(service, declared)
     yield from _files(service)
     yield from _variables(service)
@@ -146,7 +148,7 @@ def _explained(place: Place, cause: str, suggestion: str) -> Error:
     if place[0] in _UNSUPPORTED:
         return place, *_UNSUPPORTED[str(place[0])]
     if place[0] == "middlewares":
-        suggestion = middlewares.CORRECT_IT
+        suggestion = middleware_checks.CORRECT_IT
     if place == ("build",):
         suggestion = Advice(
             "write build: {} for the top-level Dockerfile, or build: { context: web }"
@@ -271,6 +273,23 @@ def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
     for name in sorted(set(job.calls) - set(service.calls)):
         fix = Advice(f"add {name} to the calls of {service.name}")
         yield ("preDeploy", "calls"), f"lists {name}, which the service itself does not call", fix
+
+
+def _pre_deploy_cycles(declared: Services) -> Iterator[Error]:
+    """Yield an error for each `preDeploy` Job that is part of a dependency cycle.
+
+    Such a Job calls a service that cannot start until the Job has finished. Error paths are
+    relative to `honeydue:services`.
+    """
+    for job in pre_deploy_jobs(declared):
+        if cycle := order.cyclic_calls(job, declared):
+            cause = (
+                f"calls {cycle[0]}, which cannot start before this preDeploy has run. This cycle "
+                "would block a rebuild of the cluster"
+            )
+            others = ", ".join(name for name in job.calls if name not in cycle)
+            fix = Advice(f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}")
+            yield (job.service_name, "preDeploy"), cause, fix
 
 
 def _hosts(service: Service, declared: Services, zone: str) -> Iterator[Error]:

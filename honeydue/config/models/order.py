@@ -5,12 +5,10 @@ It depends only on `honeydue:services`, so a cluster rebuild uses the same order
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
 from honeydue.config.models import services
-from honeydue.config.models.base import Advice, Error
-from honeydue.config.models.services import PRE_DEPLOY, Services
+from honeydue.config.models.services import PRE_DEPLOY, Service, Services
 
 Graph = dict[str, set[str]]
 
@@ -32,22 +30,10 @@ def predecessors(declared: Services) -> Graph:
     return {name: set(before[name]) for name in TopologicalSorter(before).static_order()}
 
 
-def errors(declared: Services) -> Iterator[Error]:
-    """Yield an error for each `preDeploy` Job that is part of a dependency cycle.
-
-    Such a Job calls a service that cannot start until the Job has finished. Error paths are
-    relative to `honeydue:services`.
-    """
+def cyclic_calls(job: Service, declared: Services) -> list[str]:
+    """Return the services that a `preDeploy` Job calls, but that must wait for it to finish."""
     graph = _needs(declared)
-    for job in services.pre_deploy_jobs(declared):
-        if cycle := [name for name in job.calls if job.name in _reachable(graph, name)]:
-            cause = (
-                f"calls {cycle[0]}, which cannot start before this preDeploy has run. This cycle "
-                "would block a rebuild of the cluster"
-            )
-            others = ", ".join(name for name in job.calls if name not in cycle)
-            fix = Advice(f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}")
-            yield (job.service_name, "preDeploy"), cause, fix
+    return [name for name in job.calls if job.name in _reachable(graph, name)]
 
 
 def _needs(declared: Services) -> Graph:

@@ -1,25 +1,25 @@
-"""The honeyDue preset: built-in defaults and validation for the honeyDue application's variables.
+"""The honeyDue preset: built-in defaults and formats of the honeyDue application's variables.
 
 `ENVIRONMENT` describes `honeydue:environment`, and `SECRETS` describes `honeydue:secrets`. Other
-variables are passed through unchanged. Only this module is specific to the application.
+variables are passed through unchanged. Only this module and loading/preset_checks.py are specific
+to the application.
 """
 
 # ruff: noqa: E501 - one line per variable
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
 from honeydue.config.models import services, validators
-from honeydue.config.models.base import REMOVE, Advice, Error, as_text
+from honeydue.config.models.base import as_text
 from honeydue.config.models.database import DatabaseSettings
 from honeydue.config.models.services import ALL, Service, Services
 from honeydue.config.models.validators import Check, matching, number, one_of
-from honeydue.config.models.variables import build_arguments, checked
+from honeydue.config.models.variables import build_arguments
 
 Target = Literal["api", "worker", "admin"]
 TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
@@ -128,22 +128,6 @@ SECRETS: Final = (
 )
 # fmt: on
 
-_PLACEHOLDER: Final = re.compile(
-    # Match xxx and TODO only as whole words, because a random token may contain them. Do not match
-    # <…> with an @ inside, which may be an email address.
-    r"change[_-]?me|replace[_-]?me|your[-_]|example\.(com|org|net)"
-    r"|(?<![a-z0-9])(x{3,}|todo|tbd|fixme)(?![a-z0-9])|<[a-z0-9 _./…-]*>",
-    re.IGNORECASE,
-)
-_B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
-_RISKY_VALUES: Final = (
-    ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
-    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "does not verify the server's certificate, so an attacker could intercept all data", "verify-full"),
-    ("EMAIL_USE_TLS", ("false",), "sends the SMTP password in plaintext", "true"),
-    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner unless you request access, so no email will be sent", "587"),
-)  # fmt: skip
-
-
 # Applying the preset to services
 
 
@@ -233,27 +217,6 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
     }
 
 
-# Validation
-
-
-def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
-    """Validate the variables that the honeyDue application reads.
-
-    `setting` is the config section that `values` comes from: `environment` or `secrets`.
-    """
-    for place, known in (("environment", ENVIRONMENT), ("secrets", SECRETS)):
-        for variable in known:
-            name = variable.name
-            if name in values and place != setting:
-                yield (name,), f"belongs in honeydue:{place}", REMOVE
-            elif _PLACEHOLDER.search(str(values.get(name))):
-                yield (name,), "is still a placeholder", ""
-            elif name in values:
-                yield from checked(name, str(values[name]), variable.check)
-            elif place == setting and variable.required and not variable.default:
-                yield (name,), f"is missing: {variable.meaning}", ""
-
-
 def connections_per_pod(database: DatabaseSettings, declared: Services) -> int:
     """Return how many database connections each pod may open within the server's limit.
 
@@ -264,45 +227,3 @@ def connections_per_pod(database: DatabaseSettings, declared: Services) -> int:
     twice = [pod for pod in pods if pod.name in declared and not (pod.singleton or pod.schedule)]
     count = sum(pod.replicas for pod in (*pods, *twice)) or 1
     return max((database.max_connections - 3) // count, 1)
-
-
-def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
-    """Yield an error for each missing Backblaze B2 setting, if only some of them are set."""
-    given = _B2 & {name for name, value in values.items() if value}
-    if not given:
-        return
-    for name in _B2 - given:
-        setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
-        yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
-
-
-def warnings(
-    environment: Mapping[str, str], secrets: Collection[str], share: int
-) -> Iterator[Error]:
-    """Yield warnings for risky values and misspelled names among honeyDue's variables.
-
-    `share` is the number of database connections that each pod may open.
-    """
-    if int(environment.get(CONNECTIONS, 0)) > share:
-        cause = "exceeds each pod's share of database.maxConnections during a rollout"
-        yield (
-            ("environment", CONNECTIONS),
-            f"{cause}. Lower this value, or raise database.maxConnections",
-            str(share),
-        )
-    for name, values, cause, suggestion in _RISKY_VALUES:
-        if environment.get(name) in values:
-            yield ("environment", name), cause, suggestion
-    for setting, names, known in (
-        ("environment", environment, {variable.name for variable in ENVIRONMENT}),
-        ("secrets", secrets, {secret.name for secret in SECRETS}),
-    ):
-        for name in sorted(set(names) - known):
-            if matches := difflib.get_close_matches(name, known, n=1, cutoff=0.9):
-                meant = matches[0]
-                fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
-                yield (
-                    (setting, name),
-                    f"is not a known variable, and may be a typo for {meant}",
-                    fix,
-                )
