@@ -111,4 +111,4 @@ class Live:
 
     @property
     def _drifted_fields(self) -> dict[str, Sequence[str]]:
-        return {one.name: one.fields for one in self.drifts}
+        return {drift.name: drift.fields for drift in self.drifts}

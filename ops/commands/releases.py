@@ -30,7 +30,7 @@ def show(
     """List deploys, rollbacks, rebuilds and infrastructure changes, newest first."""
     revisions = stack.history().revisions[::-1]
     if as_json:
-        listed = [one.model_dump(mode="json", by_alias=True) for one in revisions[:limit]]
+        listed = [revision.model_dump(mode="json", by_alias=True) for revision in revisions[:limit]]
         say(json.dumps(listed, indent=2))
         return
     if not revisions:

@@ -48,7 +48,7 @@ def restart(
 
 
 def _require_restartable(cluster: Cluster, service: str) -> None:
-    specs = {name_of(one): filled(one.spec) for one in cluster.all(Deployment)}
+    specs = {name_of(deployment): filled(deployment.spec) for deployment in cluster.all(Deployment)}
     running = sorted(name for name, spec in specs.items() if spec.replicas)
     if service not in running:
         fix = f"choose one of {', '.join(running)}" if running else suggest.ops("status")

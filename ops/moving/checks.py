@@ -65,7 +65,9 @@ def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
     for service in sorted(idle.working()) if idle.identity else ():
         cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"
         yield Finding(service, f"runs in the {idle.name} cluster", "", cause, fix)
-    wanted = {one.name for one in serving.workers.values() if one.replicas and not one.suspend}
+    wanted = {
+        worker.name for worker in serving.workers.values() if worker.replicas and not worker.suspend
+    }
     for service in sorted(wanted - serving.working()) if serving.identity else ():
         yield Finding(
             service,

@@ -71,8 +71,10 @@ class Workload:
     @property
     def is_a_migration(self) -> bool:
         words = " ".join([self.name, self.image.rpartition("/")[2], *self.command])
-        is_one = re.search(_MIGRATES, words, re.IGNORECASE) and not is_true(self.manifest, "Failed")
-        return self.kind == "Job" and bool(is_one) and not re.search(rf"(?i)\b({_UNDOES})", words)
+        migrates = re.search(_MIGRATES, words, re.IGNORECASE) and not is_true(
+            self.manifest, "Failed"
+        )
+        return self.kind == "Job" and bool(migrates) and not re.search(rf"(?i)\b({_UNDOES})", words)
 
     @property
     def command(self) -> list[str]:

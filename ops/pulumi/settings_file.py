@@ -73,7 +73,9 @@ class SettingsFile:
                 "config", "--json", "--show-secrets", f"--config-file={self.file}"
             )
             entries = json.loads(shown)
-            config = {key: one.get("objectValue", one["value"]) for key, one in entries.items()}
+            config = {
+                key: entry.get("objectValue", entry["value"]) for key, entry in entries.items()
+            }
             self._decrypted = decoded(config)
         return self._decrypted
 

@@ -29,7 +29,11 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
         )
     repository = declared[service].repository if service else ""
     built = services.built(declared)
-    own = [Checkout(stack.folder, config, one) for one in built if one.repository == repository]
+    own = [
+        Checkout(stack.folder, config, candidate)
+        for candidate in built
+        if candidate.repository == repository
+    ]
     return _with_new_services(stack, _chosen_commits(own, wanted))
 
 
@@ -47,7 +51,7 @@ def _with_new_services(stack: Stack, commits: dict[str, str]) -> dict[str, str]:
     """Add the HEAD of each repository that has no commit in the stack file yet."""
     config = stack.settings.written()
     built = services.built(stack.settings.services)
-    for checkout in (Checkout(stack.folder, config, one) for one in built):
+    for checkout in (Checkout(stack.folder, config, service) for service in built):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):
             commits[checkout.commit_setting] = checkout.short("HEAD")
     return commits

@@ -74,10 +74,10 @@ def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, 
     creation time. If there is no such pod, the time is None.
     """
     pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
-    if not (
-        pod := max((one for one in pods if not is_terminating(one)), key=created, default=None)
-    ):
+    active = [pod for pod in pods if not is_terminating(pod)]
+    if not active:
         return None, {}
+    pod = max(active, key=created)
     with suppress(ValueError, LookupError, TypeError):
         entry = json.loads(cluster.log(name_of(pod), HEARTBEAT, tailLines=1))
         return datetime.fromisoformat(entry["time"]), entry["undelivered"]

@@ -291,8 +291,10 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
     at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
     for name, own in traffic.by_service(logged, snapshot.services).items():
-        counts = Counter[str](one.outcome for one in own)
-        failed, slow, refused = (f"{counts[one]:,}" for one in ("failed", "slow", "refused"))
+        counts = Counter[str](request.outcome for request in own)
+        failed, slow, refused = (
+            f"{counts[outcome]:,}" for outcome in ("failed", "slow", "refused")
+        )
         total = f"{len(own):,}{at_least}"
         yield Traffic(name, total, failed, slow, refused, traffic.percentile(own, 0.95))
         yield from _failing_service(snapshot, name, own)

@@ -200,8 +200,10 @@ def to_json(status: Status) -> str:
     document = {
         "stack": status.stack,
         "verdict": status.verdict,
-        "findings": [{key: getattr(one, key) for key in findings} for one in status.findings],
-        "urls": [{key: getattr(one, key) for key in results} for one in status.urls],
+        "findings": [
+            {key: getattr(finding, key) for key in findings} for finding in status.findings
+        ],
+        "urls": [{key: getattr(result, key) for key in results} for result in status.urls],
         "facts": [{"name": name, "text": sanitize(text)} for name, text in status.facts],
         "traffic": [dict(zip(traffic, row, strict=True)) for row in status.traffic],
     }

@@ -39,7 +39,8 @@ def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Fi
     For database backup jobs this is only a warning, because the backups' age is checked separately.
     """
     runs = [job.to_dict() for job in objects.jobs]
-    for cron_job in (one.to_dict() for one in filter(_has_a_next_run, objects.cron_jobs)):
+    cron_jobs = [cron_job.to_dict() for cron_job in objects.cron_jobs if _has_a_next_run(cron_job)]
+    for cron_job in cron_jobs:
         if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
             finding = replace(Finding.of(problem), critical=problem.about in services)
             last = health.runs_of(cron_job, runs)[-1:]

@@ -23,7 +23,7 @@ def permission_warning(cloudflare: Cloudflare, needed: Collection[str]) -> OpsEr
 
     It must not block anything: Cloudflare may reject our empty probe, but allow the real request.
     """
-    if missing := [one for one in cloudflare.missing_permissions() if one in needed]:
+    if missing := [name for name in cloudflare.missing_permissions() if name in needed]:
         what = f"honeydue:cloudflareToken may be missing the permission {', '.join(missing)}"
         return OpsError(what, f"check the token's permissions at {TOKENS}")
     return None
