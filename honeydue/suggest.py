@@ -48,8 +48,19 @@ def full_name(stack: str) -> str:
     return known if known.endswith(f"/{stack}") else stack
 
 
-def ops(arguments: str) -> str:
-    return Shell.current().command("ops", arguments)
+def ops(*arguments: str | None, **flags: str | bool | None) -> str:
+    """Return an `ops` command line, without the arguments and flags that are empty or false.
+
+    `no_verify=True` becomes `--no-verify`, and `service="api"` becomes `--service api`.
+    """
+    words = [argument for argument in arguments if argument]
+    for name, given in flags.items():
+        flag = f"--{name.replace('_', '-')}"
+        if given is True:
+            words.append(flag)
+        elif given:
+            words.append(f"{flag} {given}")
+    return Shell.current().command("ops", " ".join(words))
 
 
 def pulumi(arguments: str) -> str:

@@ -59,8 +59,7 @@ def rollback(
 
     title = _show_plan(stack, plan, operation.revision)
     require_images(stack, live, plan)
-    options = [release, "--code-only" * code_only, "--no-verify" * no_verify]
-    command = suggest.ops(" ".join(filter(None, ["rollback", *options])))
+    command = suggest.ops("rollback", release, code_only=code_only, no_verify=no_verify)
     require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)
     _require_cloudflare_for_hosts(plan)
     if dry_run or not confirmed(f"{title}?", yes=yes):
