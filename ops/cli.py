@@ -83,8 +83,12 @@ class _LazyGroup(TyperGroup):
             import_module("ops.runner").prepare_this_process()
             ctx.with_resource(import_module("ops.terminal").showing_slow_requests())
             has_only_options = not rest or rest[0].startswith("-")
-            if isinstance(loaded, TyperGroup) and has_only_options:
-                rest = rest if {*rest} & {*loaded.commands, *HELP} else ["list", *rest]
+            if (
+                isinstance(loaded, TyperGroup)
+                and has_only_options
+                and set(rest).isdisjoint([*loaded.commands, *HELP])
+            ):
+                rest = ["list", *rest]
         return name, loaded, rest
 
 

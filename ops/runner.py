@@ -128,7 +128,12 @@ class Commands(typer.Typer):
                     raise
                 traceback.print_exc()
                 result = False
-            code = int(not result) if isinstance(result, bool) else int(result or 0)
+            if result is None or result is True:
+                code = 0
+            elif result is False:
+                code = 1
+            else:
+                code = int(result)
             raise typer.Exit(4 if code == 1 and stack.changes else code)
 
         self.command(function.__name__.rstrip("_").replace("_", "-"))(run)

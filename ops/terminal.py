@@ -141,9 +141,11 @@ def _spinner_line(line: str) -> Table:
     """Render a spinner next to `line`. Add a progress bar if `line` has a count like `2 of 3`."""
     grid = Table.grid(padding=(0, 1))
     text = Text(line, style="dim", no_wrap=True, overflow="ellipsis")
-    count = re.search(r"\b(\d+) of (\d+)\b", line)
-    bar = [ProgressBar(total=int(count[2]), completed=int(count[1]), width=12)] if count else []
-    grid.add_row("     ", Spinner("line"), *bar, text)
+    if count := re.search(r"\b(\d+) of (\d+)\b", line):
+        bar = ProgressBar(total=int(count[2]), completed=int(count[1]), width=12)
+        grid.add_row("     ", Spinner("line"), bar, text)
+    else:
+        grid.add_row("     ", Spinner("line"), text)
     return grid
 
 

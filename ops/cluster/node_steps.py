@@ -199,8 +199,12 @@ class Maintenance:
     def _old_traefik(self) -> set[str]:
         """Return the nodes whose Traefik pod is older than the DaemonSet's template."""
         traefik = self.cluster.find(DaemonSet, "traefik", SYSTEM)
-        newest = traefik and annotation(traefik, "deprecated.daemonset.template.generation")
-        pods = self.cluster.all(core_v1.Pod, SYSTEM, labels=TRAEFIK_PODS) if newest else []
+        if not traefik:
+            return set()
+        newest = annotation(traefik, "deprecated.daemonset.template.generation")
+        if not newest:
+            return set()
+        pods = self.cluster.all(core_v1.Pod, SYSTEM, labels=TRAEFIK_PODS)
         return {node_of(pod) for pod in pods if label(pod, "pod-template-generation") != newest}
 
 
@@ -218,4 +222,4 @@ def _wait_for_node(problems: Callable[[], list[str]]) -> None:
 def newest_kernel(log: str) -> str:
     """Return the last kernel version installed according to a dpkg.log, or "" if there is none."""
     installed = re.findall(r" status installed linux-image-(\d\S*?)(?::\w+)? ", log)
-    return str((installed or [""])[-1])
+    return str(installed[-1]) if installed else ""

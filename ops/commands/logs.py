@@ -35,7 +35,9 @@ def _time(text: str) -> datetime:
         if ":" not in text[:3]:
             return datetime.fromisoformat(text).astimezone(UTC)
         today = datetime.fromisoformat(f"{date.today()} {text.zfill(5)}").astimezone(UTC)
-        return today - timedelta(days=today > datetime.now(UTC))
+        if today > datetime.now(UTC):
+            return today - timedelta(days=1)
+        return today
     raise typer.BadParameter(
         "use a duration or a time, such as 10m, 2h, 03:15 or '2026-12-24 18:00'"
     )

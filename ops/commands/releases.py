@@ -74,4 +74,6 @@ def _details(revision: Revision) -> Iterator[str]:
         yield f"phase: {revision.phase or 'unknown'}; cause: {revision.cause}"
     if revision.went_live:
         yield "partly rolled out"
-    yield from filter(None, [revision.verification, *revision.notes])
+    if revision.verification:
+        yield revision.verification
+    yield from (note for note in revision.notes if note)

@@ -134,19 +134,19 @@ class OldApplication:
         """Return why a workload cannot be imported as a service, or "" if it can."""
         if workload is self.primary:
             return ""
-        reasons = {
-            "the new cluster has its own Redis": workload is self.redis_workload,
-            "services cannot have persistent volumes": workload.has_a_volume,
-            "this kind of workload is not supported": workload.kind in ("StatefulSet", "DaemonSet"),
-            "it is a one-off Job, not a migration": workload.kind == "Job"
-            and not workload.is_a_migration,
-            "its schedule has no cron equivalent": "@every"
-            in workload.manifest["spec"].get("schedule", ""),
-            "migration Jobs use different commands; set the correct one as a service's preDeploy": (
-                workload.is_a_migration and len(self._migrations(workload.image)) > 1
-            ),
-        }
-        return next((reason for reason in reasons if reasons[reason]), "")
+        if workload is self.redis_workload:
+            return "the new cluster has its own Redis"
+        if workload.has_a_volume:
+            return "services cannot have persistent volumes"
+        if workload.kind in ("StatefulSet", "DaemonSet"):
+            return "this kind of workload is not supported"
+        if workload.kind == "Job" and not workload.is_a_migration:
+            return "it is a one-off Job, not a migration"
+        if "@every" in workload.manifest["spec"].get("schedule", ""):
+            return "its schedule has no cron equivalent"
+        if workload.is_a_migration and len(self._migrations(workload.image)) > 1:
+            return "migration Jobs use different commands; set the correct one as a service's preDeploy"
+        return ""
 
     def _migrations(self, image: str) -> set[tuple[str, ...]]:
         """Return the distinct commands of the migration Jobs that use this image."""
@@ -205,7 +205,9 @@ class OldApplication:
         ports = [self.target_port(rule.service, rule.port) for rule in rules]
         ports += [self.target_port(name, None) for name in names]
         ports += [workload.port_number(request["port"]) for request in http_probes(workload)]
-        return next(filter(None, ports), None) if workload.kind == "Deployment" else None
+        if workload.kind != "Deployment":
+            return None
+        return next((port for port in ports if port), None)
 
     # In-cluster addresses
 
@@ -255,7 +257,7 @@ class OldApplication:
     def _new_address(
         self, service: str, service_name: str, domain: str, address: re.Match[str]
     ) -> str:
-        port = address["port"] and int(address["port"])
+        port = int(address["port"]) if address["port"] else None
         target = self.target_port(service, port or 80) or port
         is_needed = port or target not in (None, self.port_of(self.importable[service_name]))
         return f"{service_name}{domain}:{target}" if is_needed else service_name + domain
@@ -265,7 +267,8 @@ class OldApplication:
             return REDIS_PASSWORD
         if url := re.match(_REDIS_URL, text):
             number = redis.number_in_the_new_cluster(int(url[4] or 0))
-            number = 0 if variable == "REDIS_URL" and redis.ignores_its_url else number
+            if variable == "REDIS_URL" and redis.ignores_its_url:
+                number = 0
             return f"{REDIS_URL.removesuffix('0')}{number}{text[url.end() :]}"
         address = self._address(self.redis_service, variable)
         return address.sub(lambda match: f"{REDIS}:6379" if match["port"] else REDIS, text)
@@ -285,7 +288,8 @@ class OldApplication:
             forms.append(re.escape(address))
         if service["metadata"]["namespace"] == self.namespace:
             forms += [rf"(?:(?<=://)|(?<=@)){name}(?!:\D)", rf"{pod}{name}(?=:(?:{ports})\b)"]
-            forms += [rf"^{name}$"] if re.search("HOST|ADDR|SERVER", variable.upper()) else []
+            if re.search("HOST|ADDR|SERVER", variable.upper()):
+                forms.append(rf"^{name}$")
         return re.compile(rf"(?<![\w.-])(?:{'|'.join(forms)})(?![\w.@-])(?::(?P<port>\d+))?")
 
     # Redis
@@ -331,7 +335,7 @@ class OldApplication:
         credentials += [
             ("", text.strip()) for n, text in values if re.search("(?i)REDIS.*(PASS|AUTH)", n)
         ]
-        from_url = [int(url[4] or 0) for url in urls[:1]]
+        from_url = [int(urls[0][4] or 0)] if urls else []
         numbers = [int(text) for name, text in values if name == "REDIS_DB" and text.isdigit()]
         metadata = self.redis_service["metadata"]
         server = RedisServer.behind(

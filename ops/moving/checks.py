@@ -57,25 +57,30 @@ def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator
                 critical=users == "old",
                 unknown=True,
             )
-        yield from _workers(*((old, new) if users == "old" else (new, old)))
+        if users == "old":
+            yield from _workers(serving=old, idle=new)
+        else:
+            yield from _workers(serving=new, idle=old)
 
 
 def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
     fix = standby.command(serving.name)
-    for service in sorted(idle.working()) if idle.identity else ():
-        cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"
-        yield Finding(service, f"runs in the {idle.name} cluster", "", cause, fix)
+    if idle.identity:
+        for service in sorted(idle.working()):
+            cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"
+            yield Finding(service, f"runs in the {idle.name} cluster", "", cause, fix)
     wanted = {
         worker.name for worker in serving.workers.values() if worker.replicas and not worker.suspend
     }
-    for service in sorted(wanted - serving.working()) if serving.identity else ():
-        yield Finding(
-            service,
-            f"does not run in the {serving.name} cluster",
-            "",
-            "that cluster serves the traffic, but its tasks are not being processed",
-            fix,
-        )
+    if serving.identity:
+        for service in sorted(wanted - serving.working()):
+            yield Finding(
+                service,
+                f"does not run in the {serving.name} cluster",
+                "",
+                "that cluster serves the traffic, but its tasks are not being processed",
+                fix,
+            )
     if idle.redis and (tasks := idle.redis.waiting_tasks()):
         cause = (
             f"the {idle.name} cluster serves no traffic, but still has queued tasks ({tasks}). "

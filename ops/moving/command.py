@@ -162,7 +162,10 @@ class Mover:
                 if rule.namespace == old.namespace
             ]
         problems = [*self.target.unready(names), *self.source.problems, *self.target.problems]
-        if self.target is self._new and {*problems} - {*self._old.problems * without_the_old_one}:
+        blocking = set(problems)
+        if without_the_old_one:
+            blocking -= set(self._old.problems)
+        if self.target is self._new and blocking:
             what = "\n    ".join(["nothing was moved", *problems])
             raise OpsError(
                 what,
@@ -359,7 +362,9 @@ class Mover:
         results = smoke_test.check_urls(services, timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{url_table(results)}\n")
         left_out = self._redis.left_out if self._redis else {}
-        keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
+        keys = sanitize(", ".join(list(left_out)[:5]))
+        if len(left_out) > 5:
+            keys += " …"
         if left_out:
             print(
                 paint(

@@ -130,7 +130,7 @@ class CoverageReport:
         if workload.kind != "Job":
             return self._services.get(name)
         pre_deploy_jobs = services.pre_deploy_jobs(self._services)
-        last = self._old.translated("".join(workload.command[-1:]))
+        last = self._old.translated(workload.command[-1] if workload.command else "")
         own = (
             g
             for g in pre_deploy_jobs
@@ -198,7 +198,8 @@ class CoverageReport:
             yield f"its memory of {memory}Mi: honeydue:redis.memory is {ours.memory}"
         if policy != ours.eviction_policy:
             yield f"its policy {policy}: honeydue:redis.evictionPolicy is {ours.eviction_policy}"
-        self._used |= workload.sources if workload.variables or workload.files else set()
+        if workload.variables or workload.files:
+            self._used |= workload.sources
 
     def _rendered(self, declared: Service) -> Any:
         names, as_variables = (
@@ -231,8 +232,10 @@ class CoverageReport:
         return values
 
     def _secrets(self, declared: Service) -> dict[str, str]:
-        of_redis = {"REDIS_URL": REDIS_URL, "REDIS_PASSWORD": REDIS_PASSWORD}
-        return self._settings.secret_values | (of_redis if services.REDIS in declared.calls else {})
+        secrets = dict(self._settings.secret_values)
+        if services.REDIS in declared.calls:
+            secrets |= {"REDIS_URL": REDIS_URL, "REDIS_PASSWORD": REDIS_PASSWORD}
+        return secrets
 
     def _variables(self, workload: Workload, declared: Service, pod: Any) -> Iterator[str]:
         new = self._new_variables(declared, pod)
@@ -260,8 +263,9 @@ class CoverageReport:
         secrets = self._secrets(declared)
         new: dict[str, str] = {}
         for path, file in declared.files.items():
-            names = self._settings.secrets_of(declared) if file.secrets else ()
-            new |= {f"{path}/{name}": secrets[name] for name in names}
+            if file.secrets:
+                for name in self._settings.secrets_of(declared):
+                    new[f"{path}/{name}"] = secrets[name]
             new[path] = secrets.get(file.secret or "", file.text or "")
         for path, value in workload.files.items():
             if new.get(path) not in (
@@ -291,14 +295,15 @@ class CoverageReport:
         for probe in ("readinessProbe", "startupProbe", "livenessProbe"):
             old, new = workload.container.get(probe, {}), container.get(to_snake(probe), {})
             request = old.get("httpGet") or {}
-            differs = {
-                **{kind: kind in old and kind not in new for kind in ("exec", "grpc")},
-                "httpGet.port": request and workload.port_number(request["port"]) != declared.port,
-                "httpGet.scheme": request.get("scheme") == "HTTPS",
-                "httpGet.httpHeaders": request.get("httpHeaders")
-                not in (None, dig(new, "http_get", "http_headers")),
-            }
-            yield from (f"the field {probe}.{path}" for path in differs if differs[path])
+            for kind in ("exec", "grpc"):
+                if kind in old and kind not in new:
+                    yield f"the field {probe}.{kind}"
+            if request and workload.port_number(request["port"]) != declared.port:
+                yield f"the field {probe}.httpGet.port"
+            if request.get("scheme") == "HTTPS":
+                yield f"the field {probe}.httpGet.scheme"
+            if request.get("httpHeaders") not in (None, dig(new, "http_get", "http_headers")):
+                yield f"the field {probe}.httpGet.httpHeaders"
         if dig(workload.container, "resources", "limits", "cpu") and not dig(
             container, "resources", "limits", "cpu"
         ):
@@ -394,23 +399,23 @@ class CoverageReport:
             for r in chains
             if (r.host, r.service_name) == (rule.host, service) and rule.path.startswith(r.path)
         ]
-        new = [
-            {
-                entry.kind: entry.options
-                | ({"secret": secrets[entry.secret]} if entry.secret else {})
-            }
-            for entry in chains[max(matching, key=lambda route: len(route.path))]
-        ]
+        new: list[dict[str, Any]] = []
+        for entry in chains[max(matching, key=lambda route: len(route.path))]:
+            if entry.secret:
+                new.append({entry.kind: entry.options | {"secret": secrets[entry.secret]}})
+            else:
+                new.append({entry.kind: entry.options})
         for name, item in self._middlewares.chain(rule.middlewares):
             spec = self._old.for_traefik(dig(item, "spec")) or {}
             lists = [options["secret"] for options in spec.values() if "secret" in options]
-            for options in spec.values() if lists else ():
-                options["secret"] = users_of(self._old, item)
+            if lists:
+                for options in spec.values():
+                    options["secret"] = users_of(self._old, item)
             if spec not in new:
                 short = name.removesuffix("@kubernetescrd").removeprefix(f"{self._old.namespace}-")
-                why = ": it would store a secret in plaintext" * any(
-                    holds_a_secret(*pair) for pair in spec.items()
-                )
+                why = ""
+                if any(holds_a_secret(*pair) for pair in spec.items()):
+                    why = ": it would store a secret in plaintext"
                 yield f"the middleware {short} of {title}{why}"
                 continue
             new.remove(spec)
@@ -428,7 +433,9 @@ class CoverageReport:
         cluster uses one from Cloudflare.
         """
         tls = item["spec"].get("tls") or []
-        for entry in tls if isinstance(tls, list) else [tls]:
+        if not isinstance(tls, list):
+            tls = [tls]
+        for entry in tls:
             self._used.add(("Secret", entry.get("secretName", "")))
             yield from (f"the field tls.{name}" for name in entry.keys() & {"options", "store"})
 
@@ -484,7 +491,9 @@ class CoverageReport:
             yield f"egress to port {', '.join(closed)}: add it to the service's egress setting"
 
     def _budget(self, budget: Object) -> Iterator[str]:
-        moved = [*self._counterparts, *filter(None, [self._old.redis_workload])]
+        moved = list(self._counterparts)
+        if redis := self._old.redis_workload:
+            moved.append(redis)
         if not any(
             selects(budget["spec"].get("selector") or {}, workload.labels) for workload in moved
         ):

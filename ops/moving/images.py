@@ -78,7 +78,8 @@ class ImageSources:
         for node in self._old.cluster.all("Node"):
             for image in node["status"].get("images") or ():
                 known = image.get("names") or ()
-                names += known if any(f"/{n}".endswith(f"/{workload.image}") for n in known) else ()
+                if any(f"/{name}".endswith(f"/{workload.image}") for name in known):
+                    names += known
         digest = re.search(_DIGEST, " ".join([workload.image, *names]))
         return digest[1] if digest else ""
 
@@ -119,7 +120,12 @@ class ImageSources:
         digest = self.digest_of(workload) if self._old.stage_of(workload) == service else ""
         tag = re.search(r"[:-]([0-9a-f]{7,40})(@|$)", workload.image)
         head = run("git", "-C", str(self._folder / path), "rev-parse", "--short=7", "HEAD")
-        commit = tag[1][:7] if tag else INHERITED if digest else head.stdout.strip()
+        if tag:
+            commit = tag[1][:7]
+        elif digest:
+            commit = INHERITED
+        else:
+            commit = head.stdout.strip()
         build = {"target": stage} if stage in self._stages(path) else {}
         if workload is self._old.primary:
             self.checkout, self.release = path, commit
@@ -129,8 +135,10 @@ class ImageSources:
         return ImageSource(fields={"build": build}, digest=digest, has_no_entrypoint=is_bare)
 
     def _is_a_checkout(self, answer: str) -> str:
-        path = answer and os.path.relpath(self._folder / Path(answer).expanduser(), self._folder)
-        if path and not self._dockerfile(path):
+        if not answer:
+            return ""
+        path = os.path.relpath(self._folder / Path(answer).expanduser(), self._folder)
+        if not self._dockerfile(path):
             raise ValueError("is not a git checkout with a Dockerfile")
         return path
 

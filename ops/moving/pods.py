@@ -41,7 +41,8 @@ def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Obje
     selector = dig(cluster.find(kind, name, namespace), "spec", "selector")
     if not selector:
         raise OpsError(f"there is no {kind} {name} in {namespace}", f"kubectl get {kind} -A")
-    selector = {"matchLabels": selector} if kind == "Service" else selector
+    if kind == "Service":
+        selector = {"matchLabels": selector}
     pods = [
         pod
         for pod in cluster.all("Pod", namespace)

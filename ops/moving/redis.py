@@ -175,7 +175,9 @@ class RedisCopy:
             )
             if not before or (before.digest and before.content != content):
                 changed.append({**entry, "replaces": before.digest if before else ""})
-        digests = self._target.run("keys", "import", database, changed) if changed else []
+        if not changed:
+            return
+        digests = self._target.run("keys", "import", database, changed)
         for entry, digest in zip(changed, digests, strict=True):
             self._copied[database, entry["key"]] = Copied(hash(str(entry["commands"])), digest)
             if not digest and entry["kind"] not in ("string", "hash", "set", "none"):

@@ -81,7 +81,8 @@ def _of_an_ingress(ingress: Object) -> Iterator[IngressRule]:
         for rule in spec.get("rules") or ()
         for path in dig(rule, "http", "paths") or ()
     ]
-    entries += [("", {"backend": spec["defaultBackend"]})] if "defaultBackend" in spec else []
+    if "defaultBackend" in spec:
+        entries.append(("", {"backend": spec["defaultBackend"]}))
     for host, path in entries:
         service = path["backend"].get("service") or {}
         yield IngressRule(
@@ -165,7 +166,9 @@ class MiddlewareObjects:
         A `chain` middleware is replaced by its members. `outer` lists the enclosing chains, to
         prevent cycles. The object is None if the middleware is not a custom resource.
         """
-        for name in (name for name in names if name not in outer):
+        for name in names:
+            if name in outer:
+                continue
             item: Object = self._objects.get(name)
             if links := dig(item, "spec", "chain", "middlewares"):
                 namespace = item["metadata"]["namespace"]
@@ -202,7 +205,8 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
     theirs = [record for record in records if not is_ours(record)]
     addresses = {address["address"] for node in nodes for address in node}
     for name in (host, f"old-{host}", f"old.{host}"):
-        addresses |= _resolve(name, theirs) if name not in ours else set()
+        if name not in ours:
+            addresses |= _resolve(name, theirs)
     names = {record.name for record in theirs} | {rule.host for rule in rules_of(cluster)}
     return sorted(
         name
@@ -219,9 +223,14 @@ def _resolve(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
     """
     wildcard = f"*.{name.partition('.')[2]}"
     own = [record for record in records if record.name == name]
-    return {
-        end
-        for record in own or [record for record in records if record.name == wildcard]
-        if record.content
-        for end in (hops and _resolve(record.content, records, hops - 1)) or [record.content]
-    }
+    if not own:
+        own = [record for record in records if record.name == wildcard]
+    addresses: set[str] = set()
+    for record in own:
+        if not record.content:
+            continue
+        if hops and (resolved := _resolve(record.content, records, hops - 1)):
+            addresses |= resolved
+        else:
+            addresses.add(record.content)
+    return addresses

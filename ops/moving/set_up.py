@@ -75,25 +75,24 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
         user = credentials[0] if credentials else owner[0]
         plain["docker:registryAuth"] = [{"address": address, "username": user}]
         plain["honeydue:registry.namespace"] = owner[0]
-        secret |= (
-            dict.fromkeys((READING_TOKEN, WRITING_TOKEN)[: 1 + builds], credentials[1])
-            if credentials
-            else {}
-        )
+        if credentials:
+            secret[READING_TOKEN] = credentials[1]
+            if builds:
+                secret[WRITING_TOKEN] = credentials[1]
     elif not builds:
         plain["docker:registryAuth"] = None
     print()
     for path, setting in (plain | secret).items():
         stack.settings.set(path, setting, secret=path in secret)
-        if setting is not None:
-            shown = (
-                ", ".join(setting)
-                if path == SERVICES
-                else setting
-                if isinstance(setting, str)
-                else "set"
-            )
-            print(f"  {path}  {'set' if path in secret else shown}", flush=True)
+        if setting is None:
+            continue
+        if path == SERVICES:
+            shown = ", ".join(setting)
+        elif isinstance(setting, str) and path not in secret:
+            shown = setting
+        else:
+            shown = "set"
+        print(f"  {path}  {shown}", flush=True)
     if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
         kubeconfig = os.path.relpath(kubeconfig, stack.folder)
     # Written last, because it marks the import as complete.
@@ -129,7 +128,9 @@ def report(settings: Settings, kubeconfig: str) -> str:
         ),
     ]
     running = "\n    ".join(["What will run:", *aligned(lines)])
-    return "\n\n".join(filter(None, (running, as_text(CoverageReport(old, settings).lines()))))
+    if left_out := as_text(CoverageReport(old, settings).lines()):
+        return f"{running}\n\n{left_out}"
+    return running
 
 
 def _names(old: OldApplication, config: dict[str, Any], stack: Stack) -> dict[str, Any]:

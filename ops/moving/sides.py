@@ -62,7 +62,9 @@ class ClusterSide:
 
     def unready(self, names: Sequence[str]) -> Iterator[str]:
         """Yield a message for each of these Services that has unready pods, or none at all."""
-        for name in dict.fromkeys(names) if self.identity else ():
+        if not self.identity:
+            return
+        for name in dict.fromkeys(names):
             with self._collecting_problems():
                 pods = pods_of(self.cluster, "Service", self.namespace, name)
                 if (ready := sum(is_true(pod, "Ready") for pod in pods)) < max(len(pods), 1):
@@ -70,15 +72,14 @@ class ClusterSide:
 
     def working(self) -> set[str]:
         """Return the workers that have a pod or an unsuspended CronJob in this cluster."""
-        return {
-            service.name
-            for name, service in self.workers.items()
-            if (
-                not dig(self.cluster.find("CronJob", name, self.namespace), "spec", "suspend")
-                if service.schedule
-                else pods_of(self.cluster, "Deployment", self.namespace, name)
-            )
-        }
+        working = set()
+        for name, service in self.workers.items():
+            if service.schedule:
+                if not dig(self.cluster.find("CronJob", name, self.namespace), "spec", "suspend"):
+                    working.add(service.name)
+            elif pods_of(self.cluster, "Deployment", self.namespace, name):
+                working.add(service.name)
+        return working
 
     def last_runs(self) -> dict[str, str | None]:
         """Return the time at which each scheduled service last started in this cluster."""
@@ -109,22 +110,21 @@ class ClusterSide:
         def pending() -> list[str]:
             waiting = []
             for name, service in self.workers.items():
-                pods = (
-                    []
-                    if service.schedule
-                    else pods_of(self.cluster, "Deployment", self.namespace, name)
-                )
+                if service.schedule:
+                    continue
+                wanted = service.replicas if running else 0
+                pods = pods_of(self.cluster, "Deployment", self.namespace, name)
                 ready = sum(is_true(pod, "Ready") for pod in pods)
-                if not service.schedule and {ready, len(pods)} != {service.replicas * running}:
+                if ready != wanted or len(pods) != wanted:
                     waiting.append(", ".join(map(name_of, pods)) or f"{name} has no pod")
             return waiting
 
         for name, service in self.workers.items():
-            spec = (
-                {"suspend": service.suspend or not running}
-                if service.schedule
-                else {"replicas": service.replicas * running}
-            )
+            spec: dict[str, object]
+            if service.schedule:
+                spec = {"suspend": service.suspend or not running}
+            else:
+                spec = {"replicas": service.replicas if running else 0}
             self.cluster.patch(_kind(service), name, self.namespace, spec=spec)
         seconds = max(
             [

@@ -154,16 +154,16 @@ class TakeOver:
         )
         schedule = spec.get("schedule", "")
         template = dig(self._config, SERVICES, service) or {}
-        template = (
-            template if "build" in source and template.get("build") == source["build"] else {}
-        )
+        if "build" not in source or template.get("build") != source["build"]:
+            template = {}
         fields = {
             **source,
             **{name: template[name] for name in _OF_THE_TEMPLATE if name in template},
         }
         if dig(source, "build", "path"):  # Next.js needs its public variables at build time.
             public = {name: text for name, text in values.plain.items() if name.startswith(PUBLIC)}
-            fields["build"] = source["build"] | ({"args": public} if public else {})
+            if public:
+                fields["build"] = source["build"] | {"args": public}
         fields |= {
             "command": values.arguments,
             "schedule": _SCHEDULES.get(schedule, schedule.replace("?", "*")) or None,
@@ -256,8 +256,12 @@ class TakeOver:
         entrypoint, arguments = self._values[service].entrypoint, job["command"]
         if name:
             own, owner = self._values[name].entrypoint, self.services[name]
-            is_bare = source.has_no_entrypoint and not own
-            command = [*entrypoint, *arguments] if is_bare else arguments * (entrypoint == own)
+            if source.has_no_entrypoint and not own:
+                command = [*entrypoint, *arguments]
+            elif entrypoint == own:
+                command = list(arguments)
+            else:
+                command = []
             has_its_secrets = owner["secrets"] == ALL or self._values[service].names <= {
                 *owner["secrets"]
             }
@@ -296,8 +300,9 @@ class TakeOver:
             for name, text in self._values[self._primary].plain.items()
             if re.fullmatch(VARIABLE, name) and name not in (*OF_REDIS, "PORT")
         }
-        for service in (service for service in services if services[service].repository == ""):
-            shared = variables.build_arguments(self._values[service].plain) | shared
+        for service in services:
+            if services[service].repository == "":
+                shared = variables.build_arguments(self._values[service].plain) | shared
         defaults = preset.complete({}, services, database=stacks.database(stack), zone=self._zone)
         complete = {name: str(value) for name, value in (defaults | shared).items()}
         self._build_arguments = variables.build_arguments(complete)
@@ -345,7 +350,9 @@ class TakeOver:
                 and self._may_reach(workload, other)
             )
         ]
-        return [*calls, *([REDIS] if self._uses_redis(workload) else ())]
+        if self._uses_redis(workload):
+            calls.append(REDIS)
+        return calls
 
     def _referenced_by(self, workload: Workload) -> set[str]:
         referenced = (
@@ -383,7 +390,9 @@ class TakeOver:
 
     def _rules_by_service(self, hosts: Sequence[str]) -> dict[str, list[IngressRule]]:
         rules: dict[str, list[IngressRule]] = {service: [] for service in self._workloads}
-        for host in (host for host in hosts if not stacks.host_problem(host, self._zone)):
+        for host in hosts:
+            if stacks.host_problem(host, self._zone):
+                continue
             for rule in self._old.rules_for(host):
                 service = (
                     self._old.service_behind(rule.service)
@@ -431,10 +440,15 @@ class TakeOver:
                     (r for r in chains if spec in chains[r] and (r is rule or _is_above(r, rule))),
                     key=lambda r: len(r.path),
                 )
-                scope = {} if has_one_host else {"host": self._label(top.host)}
-                scope |= {} if top.path == "/" else {"path": top.path}
-                entry = spec if all(spec in chain for chain in chains.values()) else spec | scope
-                entries += [] if entry in entries else [entry]
+                entry = spec
+                if not all(spec in chain for chain in chains.values()):
+                    entry = dict(spec)
+                    if not has_one_host:
+                        entry["host"] = self._label(top.host)
+                    if top.path != "/":
+                        entry["path"] = top.path
+                if entry not in entries:
+                    entries.append(entry)
         return entries
 
     def _chain(self, rule: IngressRule) -> Iterator[Fields]:
@@ -464,7 +478,9 @@ def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
 def users_of(old: OldApplication, middleware: Object) -> str:
     """Return the htpasswd lines of a Traefik auth middleware, or "" if its Secret is missing."""
     name = dig(next(iter(middleware["spec"].values())), "secret")
-    secret = name and old.cluster.find("Secret", name, middleware["metadata"]["namespace"])
+    if not name:
+        return ""
+    secret = old.cluster.find("Secret", name, middleware["metadata"]["namespace"])
     data = {key: value.text for key, value in data_of(secret, is_secret=True).items()}
     if dig(secret, "type") == "kubernetes.io/basic-auth":  # Traefik hashes it in the same way.
         digest = b64encode(hashlib.sha1(data["password"].encode()).digest()).decode()
@@ -487,9 +503,8 @@ def rbac_rules(old: OldApplication, workload: Workload) -> list[Object]:
             for s in subjects
         ]:
             kind, name = binding["roleRef"]["kind"], binding["roleRef"]["name"]
-            rules += (
-                dig(old.cluster.find(kind, name, old.namespace * (kind == "Role")), "rules") or ()
-            )
+            namespace = old.namespace if kind == "Role" else ""
+            rules += dig(old.cluster.find(kind, name, namespace), "rules") or ()
     return rules
 
 
@@ -507,16 +522,17 @@ def _container(workload: Workload, defaults: Mapping[str, Any]) -> Fields:
     writable = [
         path for path, volume in workload.mounts.items() if "emptyDir" in volume and path != "/tmp"
     ]
-    fields["writable"] = writable + ([] if security.get("readOnlyRootFilesystem") else ["/"])
+    if not security.get("readOnlyRootFilesystem"):
+        writable.append("/")
+    fields["writable"] = writable
     if cpu := dig(container, "resources", "requests", "cpu"):
         fields["cpu"] = cpu
     if memory := dig(container, "resources", "limits", "memory"):
         fields["memory"] = _size(memory)
     limits = [dig(volume, "emptyDir", "sizeLimit") for volume in workload.mounts.values()]
     limits += [dig(container, "resources", "limits", "ephemeral-storage")]
-    fields["disk"] = _size(
-        max(*filter(None, limits), defaults.get("disk", _DEFAULTS["disk"]), "0", key=_bytes)
-    )
+    sizes = [limit for limit in limits if limit]
+    fields["disk"] = _size(max(*sizes, defaults.get("disk", _DEFAULTS["disk"]), "0", key=_bytes))
     probe = container.get("startupProbe") or container.get("livenessProbe") or {}
     start = probe.get("initialDelaySeconds", 0) + probe.get("failureThreshold", 0) * probe.get(
         "periodSeconds", 0

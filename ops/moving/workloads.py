@@ -170,13 +170,13 @@ class Workload:
     @cached_property
     def files(self) -> dict[str, Value]:
         """Map the path of each file mounted from a Secret or a ConfigMap to its content."""
-        return {
-            posixpath.normpath(f"{path}/{posixpath.relpath(name, inside)}"): value
-            for path, volume in self.mounts.items()
-            for inside in [volume.get("subPath") or "."]
-            for name, value in self._in_volume(volume)
-            if not posixpath.relpath(name, inside).startswith("..")
-        }
+        files = {}
+        for path, volume in self.mounts.items():
+            for name, value in self._in_volume(volume):
+                relative = posixpath.relpath(name, volume.get("subPath") or ".")
+                if not relative.startswith(".."):
+                    files[posixpath.normpath(f"{path}/{relative}")] = value
+        return files
 
     @property
     def is_fully_read(self) -> bool:
@@ -217,7 +217,8 @@ def data_of(item: Object, *, is_secret: bool) -> dict[str, Value]:
     """
     encoded = dig(item, "data" if is_secret else "binaryData") or {}
     texts = {key: b64decode(encoded[key]).decode(errors="surrogateescape") for key in encoded}
-    texts |= {} if is_secret else dig(item, "data") or {}
+    if not is_secret:
+        texts |= dig(item, "data") or {}
     return {key: Value(text, is_secret, key) for key, text in texts.items()}
 
 

@@ -34,11 +34,10 @@ class LockedError(OpsError):
     """
 
     def __init__(self, stack: str, holders: list[tuple[str, str]]) -> None:
-        who = ", ".join(f"{holder} since {since}" for holder, since in holders)
-        super().__init__(
-            f"another Pulumi run has locked the stack {stack}{who and f': {who}'}",
-            IF_KILLED,
-        )
+        what = f"another Pulumi run has locked the stack {stack}"
+        if holders:
+            what += ": " + ", ".join(f"{holder} since {since}" for holder, since in holders)
+        super().__init__(what, IF_KILLED)
         self.holders = [holder for holder, _ in holders]
 
 
@@ -81,24 +80,21 @@ def explain(stack: str, stderr: str) -> OpsError:
         return LockedError(stack, re.findall(r"created by (.+? \(pid \d+\)) at (\S+)", stderr))
     if "passphrase" in stderr.lower():
         return PassphraseError(stack)
-    for sign, what, fix in (
-        (
-            "no stack named",
+    if "no stack named" in stderr:
+        return OpsError(
             f"the backend that you are logged in to has no stack {stack}",
             f"check the name: {suggest.pulumi('stack ls')}; or switch backends: pulumi login\n"
             f"       To create a new stack: {suggest.ops('init')}\n"
             "       If the state is lost (see docs/rebuild.md): "
             + suggest.pulumi(f"stack init {stack} --secrets-provider passphrase"),
-        ),
-        (
-            "load checkpoint: EOF",
+        )
+    if "load checkpoint: EOF" in stderr:
+        return OpsError(
             f"a killed run left an empty file beside the state of the stack {stack}",
             f"delete {short_name(stack)}.json.attrs in the backend's directory",
-        ),
-        ("PULUMI_ACCESS_TOKEN", "you are not logged in to a Pulumi backend", "pulumi login"),
-    ):
-        if sign in stderr:
-            return OpsError(what, fix)
+        )
+    if "PULUMI_ACCESS_TOKEN" in stderr:
+        return OpsError("you are not logged in to a Pulumi backend", "pulumi login")
     message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no error message"
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
         what = f"Pulumi's backend is unreachable: {message}"

@@ -29,7 +29,9 @@ def given() -> str | None:
     if VALUE in os.environ:
         return os.environ[VALUE]
     file = os.environ.get(FILE)
-    return (file and Path(file).exists() and Path(file).read_text().strip()) or None
+    if not file or not Path(file).exists():
+        return None
+    return Path(file).read_text().strip() or None
 
 
 def is_weak() -> bool:

@@ -111,7 +111,8 @@ class SettingsFile:
                 _edit(file, path, new)
         if config is not None and path in _PLAIN:  # Decrypting again takes half a second.
             self._decrypted = {key: config[key] for key in config if key != path}
-            self._decrypted |= {} if new is None else {path: copy.deepcopy(new)}
+            if new is not None:
+                self._decrypted[path] = copy.deepcopy(new)
 
     def write(self, change: Change) -> None:
         """Write `change`, a map from config paths to values, to the settings file.

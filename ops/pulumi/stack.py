@@ -96,7 +96,9 @@ class Stack:
     def outputs(self) -> dict[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""
         roots = [entry for entry in self.backend.state()["resources"] if entry["type"] == ROOT]
-        return roots[0].get("outputs") or {} if roots else {}
+        if not roots:
+            return {}
+        return roots[0].get("outputs") or {}
 
     def history(self) -> History:
         return read_history(self.backend.state()["resources"])

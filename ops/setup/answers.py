@@ -224,9 +224,10 @@ def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
         return path
 
     # Without a build target, any repository would match.
-    for file in sorted(folder.parent.glob("*/Dockerfile")) if any(b.target for b in builds) else ():
-        with suppress(ValueError):
-            return check(os.path.relpath(file.parent, folder))
+    if any(build.target for build in builds):
+        for file in sorted(folder.parent.glob("*/Dockerfile")):
+            with suppress(ValueError):
+                return check(os.path.relpath(file.parent, folder))
     return ask("The path of the application's git checkout, such as ../api", check)
 
 

@@ -207,7 +207,9 @@ def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
     existing cluster, skip the variables that were unset there.
     """
     inherited = stack.settings.inherited
-    for variable in variables if is_honeydue(stack.settings.services) else ():
+    if not is_honeydue(stack.settings.services):
+        return
+    for variable in variables:
         ran_without = fingerprint(variable.name, None) in inherited
         if variable.required and not variable.default and not ran_without:
             yield variable

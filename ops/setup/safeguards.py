@@ -65,9 +65,9 @@ def decide(stack: Stack, path: str) -> None:
 
 
 def alert_questions(stack: Stack) -> Iterator[Question]:
-    for severity, purpose in (
-        _CHECKS.items() if is_configured(stack.settings.written(), ALERTS) else ()
-    ):
+    if not is_configured(stack.settings.written(), ALERTS):
+        return
+    for severity, purpose in _CHECKS.items():
         question = f"The ping URL of a new check at Healthchecks, for {purpose}"
         answer = partial(ask, question, partial(_send_test_alert, stack), hidden=True)
         yield Question(f"{ALERTS}.{severity}Url", answer, secret=True)

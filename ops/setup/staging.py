@@ -44,9 +44,10 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
         config = production.settings.decrypted()
     except OpsError:  # Production uses a different passphrase.
         return {}
-    is_honeydue = preset.is_honeydue(production.settings.services)
+    known: set[str] = set()
+    if preset.is_honeydue(production.settings.services):
+        known = {secret.name for secret in preset.SECRETS}
     # An unknown secret, such as DATABASE_URL, may give access to production data.
-    known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
         print(
             f"Not copied from {SECRETS}, as they may give access to production data: "
@@ -63,7 +64,8 @@ def variables_in(config: Config) -> list[tuple[str, object]]:
 
 
 def _given_to_pods(section: Any, prefix: str) -> Iterator[tuple[str, Any, Any]]:
-    for key in section if isinstance(section, dict) else range(len(section)):
+    keys = section if isinstance(section, dict) else range(len(section))
+    for key in keys:
         path = f"{prefix}[{key}]" if isinstance(key, int) else f"{prefix}.{key}".lstrip(".")
         if isinstance(section[key], dict | list):
             yield from _given_to_pods(section[key], path)
@@ -121,13 +123,12 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
 
 
 def _drop_what_only_production_has(copied: dict[str, Any], declared: Services) -> None:
-    for setting, names in (
-        ("honeydue:operator", ("sshPublicKey",)),
-        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(declared) else ()),
-        ("honeydue:dns", ("suffix", "clientLimit")),  # A zone has only one rate limit.
-    ):
-        for name in names:
-            copied.get(setting, {}).pop(name, None)
+    copied.get("honeydue:operator", {}).pop("sshPublicKey", None)
+    if preset.is_honeydue(declared):
+        for name in preset.OF_ONE_STACK:
+            copied.get(ENVIRONMENT, {}).pop(name, None)
+    for name in ("suffix", "clientLimit"):  # A zone has only one rate limit.
+        copied.get("honeydue:dns", {}).pop(name, None)
     if copied.get(RELEASE) == INHERITED:  # only production has those images
         del copied[RELEASE]
     for service in copied.get(SERVICES, {}).values():

@@ -36,7 +36,8 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
         if not snapshot.state:
             yield Fact(name, "unknown")
         elif is_configured(applied, path):
-            yield from _heartbeat(snapshot, snapshot.cluster) if path == ALERTS else ()
+            if path == ALERTS:
+                yield from _heartbeat(snapshot, snapshot.cluster)
         elif is_configured(written, path) and not applied:  # The state may be lost.
             yield Fact(name, "configured")
         elif is_configured(written, path):

@@ -139,8 +139,9 @@ def _unfinished_update(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _changes_the_state(run: Update) -> bool:
-    is_refresh = run.kind == "refresh"
-    return run.kind == "update" or (is_refresh and bool({*(run.resource_changes or ())} - {"same"}))
+    if run.kind == "refresh":
+        return bool(set(run.resource_changes or ()) - {"same"})
+    return run.kind == "update"
 
 
 def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
@@ -151,13 +152,16 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
     file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
     if not (change := changes.difference(history.config, file)):
         return
-    paths = [
-        f"{changes.short_name(path)}{f' to {new}' * changes.is_commit(path)}"
-        for path, new in change.items()
-    ]
-    cause = f"the next deploy will change {', '.join(paths[:5])}{' …' * (len(paths) > 5)}"
+    paths = []
+    for path, new in change.items():
+        name = changes.short_name(path)
+        paths.append(f"{name} to {new}" if changes.is_commit(path) else name)
+    cause = f"the next deploy will change {', '.join(paths[:5])}"
+    if len(paths) > 5:
+        cause += " …"
     fix = f"to review the changes: {suggest.pulumi('preview')}"
-    for revision, _ in [*missed_changes(history, file, Origin.of(stack.folder))][:1]:
+    if missed := list(missed_changes(history, file, Origin.of(stack.folder))):
+        revision, _ = missed[0]
         cause += f", and revert revision {revision.number} by {revision.user}"
         fix = suggest.git_pull()
     yield Finding(stack.settings.file.name, "differs from production", "", cause, fix, False)
@@ -250,7 +254,9 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     findings = diagnose(snapshot.objects)
     explained = {health.REDIS_STANDBY, *(finding.about for finding in findings)}
     findings += _unavailable(snapshot, explained)
-    mask = masking(cluster) if findings else str
+    if not findings:
+        return
+    mask = masking(cluster)
     for finding in findings:
         yield replace(
             finding,

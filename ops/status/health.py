@@ -189,7 +189,7 @@ def screen(status: Status) -> str:
         head = ("Last 5 min", "Requests", "Failed", "Slow", "Refused", "p95")
         parts.append(table(head, status.traffic))
     parts.append(url_table(status.urls))
-    return "\n\n".join(filter(None, parts))
+    return "\n\n".join(part for part in parts if part)
 
 
 def to_json(status: Status) -> str:

@@ -43,9 +43,9 @@ def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Fi
     for cron_job in cron_jobs:
         if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
             finding = replace(Finding.of(problem), critical=problem.about in services)
-            last = health.runs_of(cron_job, runs)[-1:]
-            if last and health.has_condition(last[0], "Failed"):
-                finding = _with_log(finding, objects.jobs[runs.index(dict(last[0]))], cluster)
+            own = health.runs_of(cron_job, runs)
+            if own and health.has_condition(own[-1], "Failed"):
+                finding = _with_log(finding, objects.jobs[runs.index(dict(own[-1]))], cluster)
             yield finding
 
 

@@ -65,19 +65,21 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
 def redis(cluster: Cluster, objects: Objects) -> Iterator[Finding]:
     """Report a Redis that rejects writes or soon will, or whose standby has no current copy."""
     own = [pod for pod in objects.pods if in_app_namespace(pod) and label(pod) == REDIS.name]
-    for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
-        command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
-        done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
-        if info := health.read_redis_info(done.stdout.decode(errors="replace")):
-            for problem in health.redis_problems(info, info):
-                kind = Kind.POD if problem.urgent else Kind.OTHER
-                yield replace(Finding.of(problem), kind=kind, service=REDIS.name)
-            yield from _standby(info, objects)
-        else:
-            cause = "it did not respond to INFO"
-            yield Finding(
-                "Redis", "not checked", "", cause, suggest.ops("logs redis"), unknown=True
-            )
+    ready = [pod for pod in own if is_true(pod, "Ready") and not is_terminating(pod)]
+    if not ready:
+        return
+    name = name_of(ready[0])
+    command = ("exec", "-n", NAMESPACE, name, "--", "timeout", "5", "redis-cli", "INFO")
+    done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
+    info = health.read_redis_info(done.stdout.decode(errors="replace"))
+    if not info:
+        cause = "it did not respond to INFO"
+        yield Finding("Redis", "not checked", "", cause, suggest.ops("logs redis"), unknown=True)
+        return
+    for problem in health.redis_problems(info, info):
+        kind = Kind.POD if problem.urgent else Kind.OTHER
+        yield replace(Finding.of(problem), kind=kind, service=REDIS.name)
+    yield from _standby(info, objects)
 
 
 def _standby(info: dict[str, str], objects: Objects) -> Iterator[Finding]:

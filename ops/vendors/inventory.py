@@ -110,7 +110,9 @@ class Vendors:
         id_ = int(inputs["networkId"])
         cidr = inputs["ipRange"]
         subnets = filled(self._hetzner.network_by_id(id_).subnets)
-        return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s.ip_range == cidr), None)
+        if any(subnet.ip_range == cidr for subnet in subnets):
+            return Existing(id=f"{id_}-{cidr}")
+        return None
 
     def _record(self, inputs: Inputs) -> Existing | None:
         """Find a DNS record by its comment, because its name or IP address may have changed."""
@@ -155,6 +157,8 @@ class Vendors:
 
 def require_vendors(stack: Stack, types: Iterable[str]) -> None:
     """Raise OpsError if a vendor API that these resource types need is unavailable."""
-    if needed := [type_ for type_ in types if type_.startswith(VENDORS)]:
-        for error in Vendors(stack).unavailable(needed).values():
-            raise error
+    needed = [type_ for type_ in types if type_.startswith(VENDORS)]
+    if not needed:
+        return
+    if errors := list(Vendors(stack).unavailable(needed).values()):
+        raise errors[0]
