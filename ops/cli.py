@@ -119,7 +119,7 @@ def _ops(
 def main(arguments: Sequence[str]) -> int:
     """Run one command, and return its exit code."""
     try:
-        app(args=[*arguments], prog_name="ops")
+        app(args=list(arguments), prog_name="ops")
     except SystemExit as system_exit:
         return system_exit.code if isinstance(system_exit.code, int) else 1
     except (import_module("honeydue.errors").OpsError, OSError) as error:  # before a command runs

@@ -118,7 +118,7 @@ def _of_unfinished_cluster(
     The stack has no kubeconfig output yet, so `ops` cannot connect to the remaining nodes. A single
     lost server therefore counts as the loss of the whole cluster.
     """
-    lost = sorted(outage.joined_servers(resources).keys() - {*servers})
+    lost = sorted(outage.joined_servers(resources).keys() - set(servers))
     keys_missing = not any(entry["type"].startswith(KEYS) for entry in resources)
     return Losses(
         servers,

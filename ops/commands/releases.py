@@ -44,7 +44,7 @@ def show(
 
 
 def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:
-    first, *rest = [*map(sanitize, _details(revision))] or ["-"]
+    first, *rest = list(map(sanitize, _details(revision))) or ["-"]
     yield (
         str(revision.number),
         revision.time[:16].replace("T", " "),

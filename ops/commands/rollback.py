@@ -96,5 +96,5 @@ def _require_cloudflare_for_hosts(plan: Plan) -> None:
         Cloudflare(token, plan.settings.dns.zone_id, optional=True).records()
     except OpsError as error:
         later = "rerun the command when Cloudflare is reachable"
-        fix = Advice([*code_only_steps(plan)]).render(after=later)
+        fix = Advice(list(code_only_steps(plan))).render(after=later)
         raise OpsError(f"nothing was changed: {error.what}", fix) from None

@@ -307,7 +307,7 @@ class OldApplication:
             if service["spec"].get("selector")
             if any(_is_for_redis(port, service) for port in service["spec"].get("ports") or ())
         ]
-        values = [*self._values_of_the_primary()]
+        values = list(self._values_of_the_primary())
         named = [s for s in services if any(self._address(s, n).search(text) for n, text in values)]
         if not named and not any(re.match(r"REDIS_(URL|HOST|ADDR)", name) for name, _ in values):
             named = [s for s in services if s["metadata"]["namespace"] == self.namespace]
@@ -327,7 +327,7 @@ class OldApplication:
         """
         if not self.redis_service:
             return None
-        values = [*self._values_of_the_primary()]
+        values = list(self._values_of_the_primary())
         if self.primary.running:
             values += self.primary.running.variables("1").items()
         urls = [url for _, text in values if (url := re.match(_REDIS_URL, text.strip()))]

@@ -119,11 +119,11 @@ def compare(
     differences: dict[str, Difference | None] = dict.fromkeys(old)
 
     def remaining() -> list[str]:
-        for url in [*differences]:
+        for url in list(differences):
             difference = differences[url] = _difference(url, old[url], fetch(url))
             if not difference or str(difference) in accepted:
                 del differences[url]
-        return [*differences]
+        return list(differences)
 
     wait_until(remaining, seconds)
     return [difference for difference in differences.values() if difference]

@@ -109,7 +109,7 @@ class Mover:
         self._new = new = NewSide(stack, move, settings.services)
         self.source: ClusterSide = new if back else old
         self.target: ClusterSide = old if back else new
-        self._records, self._accepted = self._cloudflare.records(), [*move.accepted]
+        self._records, self._accepted = self._cloudflare.records(), list(move.accepted)
         self._renames = renames(self._records, settings.dns.zone, settings.hosts, self.target.name)
         written = standby.progress(new.cluster.client) if new.identity else {}
         self._worker = written.get("worker", move.worker)
@@ -211,7 +211,7 @@ class Mover:
         if left_out := as_text(CoverageReport(old, settings).lines()):
             print(f"{left_out}\n")
         hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
-        if not self._renames and not {*hosts} - {*settings.hosts}:
+        if not self._renames and not set(hosts) - set(settings.hosts):
             return
         with phase("comparing the responses of both clusters"):
             replies = behaviour.of_the_old_cluster(hosts, old.rules, settings)
@@ -237,7 +237,7 @@ class Mover:
         print(f"\nBoth clusters respond identically{exceptions} (paths compared: {len(replies)}).")
         if unserved := sorted(
             {url.partition("/")[0] for url, reply in replies.items() if reply.status != 404}
-            - {*settings.hosts}
+            - set(settings.hosts)
         ):
             print(f"The new cluster does not serve {', '.join(unserved)}.")
 
@@ -385,7 +385,7 @@ class Mover:
                 "fix the differences, or move back to the old cluster: "
                 f"{suggest.ops('move --back')}",
             )
-        if {*left_out.values()} & {"list", "stream"}:
+        if set(left_out.values()) & {"list", "stream"}:
             what = (
                 f"these keys were not copied from the {self.source.name} Redis, so any tasks "
                 f"queued in them will not run: {keys}"

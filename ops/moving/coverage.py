@@ -76,7 +76,7 @@ class CoverageReport:
             for name, workload in old.importable.items()
             if (declared := self._counterpart(name, workload))
         }
-        self._used = {*_OF_EVERY_NAMESPACE}
+        self._used = set(_OF_EVERY_NAMESPACE)
         """The kind and name of old Kubernetes objects that the report need not mention.
 
         An example is a Secret whose values were imported into the stack's settings.

@@ -155,7 +155,7 @@ class RedisCopy:
         """
 
     def copy_keys(self, *, with_queues: bool) -> None:
-        deleted = {*self._copied}
+        deleted = set(self._copied)
         for database, entries in self._batches():
             deleted -= {(database, entry["key"]) for entry in entries}
             self._write(database, [e for e in entries if with_queues or e["kind"] not in _QUEUES])

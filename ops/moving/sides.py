@@ -55,7 +55,7 @@ class ClusterSide:
 
     def _identify(self) -> None:
         self.identity = self.cluster.find("Namespace", "kube-system")["metadata"]["uid"]
-        for name, service in [*self.workers.items()]:
+        for name, service in list(self.workers.items()):
             if not self.cluster.find(_kind(service), name, self.namespace):
                 del self.workers[name]
                 self.problems.append(f"the {self.name} cluster has no {_kind(service)} {name}")

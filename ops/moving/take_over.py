@@ -82,7 +82,7 @@ class TakeOver:
         self._values = {
             service: ServiceValues(old, service, self._secrets) for service in self._workloads
         }
-        self._rules = self._rules_by_service([old.host, *sorted({*hosts} - {old.host}, key=len)])
+        self._rules = self._rules_by_service([old.host, *sorted(set(hosts) - {old.host}, key=len)])
         self.services = {
             service: self._service_fields(service, workload)
             for service, workload in self._workloads.items()
@@ -136,9 +136,9 @@ class TakeOver:
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
-            absent = KNOWN_AS_PLAIN - {*self.environment} | {s.name for s in SECRETS} - {
-                *self.secrets
-            }
+            absent = KNOWN_AS_PLAIN - set(self.environment) | {s.name for s in SECRETS} - set(
+                self.secrets
+            )
             pairs += [(name, None) for name in sorted(absent)]
         return " ".join(
             variables.fingerprint(*pair) for pair in pairs if pair[0] not in _STILL_CHECKED
@@ -223,9 +223,9 @@ class TakeOver:
         workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
         for name in needed:  # The list grows during the loop.
-            needed += self._referenced_by(self._workloads[name]) & self._workloads.keys() - {
-                *needed
-            }
+            needed += self._referenced_by(self._workloads[name]) & self._workloads.keys() - set(
+                needed
+            )
         is_own = repository_of(workload.image).startswith(
             self._old.prefix or repository_of(self._old.primary.image)
         )
@@ -262,9 +262,9 @@ class TakeOver:
                 command = list(arguments)
             else:
                 command = []
-            has_its_secrets = owner["secrets"] == ALL or self._values[service].names <= {
-                *owner["secrets"]
-            }
+            has_its_secrets = owner["secrets"] == ALL or self._values[service].names <= set(
+                owner["secrets"]
+            )
             if command and has_its_secrets and job["files"].items() <= owner["files"].items():
                 has = self._values[name].variables
                 needs = self._values[service].variables
@@ -431,7 +431,7 @@ class TakeOver:
         A middleware that all of the service's routes use is listed once. Any other is restricted to
         the hosts and paths that used it.
         """
-        chains = {rule: [*self._chain(rule)] for rule in self._rules[service]}
+        chains = {rule: list(self._chain(rule)) for rule in self._rules[service]}
         has_one_host = len({rule.host for rule in chains}) == 1
         entries: list[Fields] = []
         for rule in sorted(chains, key=lambda rule: -len(chains[rule])):

@@ -140,8 +140,8 @@ class ServiceValues:
         self.files: dict[str, dict[str, str]] = {}
         self._read_variables()
         self._read_files()
-        self.entrypoint = [*self._words("command")]
-        self.arguments = [*self._words("args")]
+        self.entrypoint = list(self._words("command"))
+        self.arguments = list(self._words("args"))
 
     @property
     def variables(self) -> dict[str, str]:

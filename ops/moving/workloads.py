@@ -152,7 +152,7 @@ class Workload:
         """Return the variables that come from the Downward API, such as the pod's IP address."""
         variables = self.container.get("env") or ()
         return [
-            v for v in variables if {"fieldRef", "resourceFieldRef"} & {*v.get("valueFrom", ())}
+            v for v in variables if {"fieldRef", "resourceFieldRef"} & set(v.get("valueFrom", ()))
         ]
 
     # Files

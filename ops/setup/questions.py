@@ -190,7 +190,7 @@ def _secrets(stack: Stack) -> Iterable[Variable]:
     """
     wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
     for service in stack.settings.services.values():
-        for name in sorted(service.named_secrets - {*OF_REDIS}):
+        for name in sorted(service.named_secrets - set(OF_REDIS)):
             is_file = any(file.secret == name for file in service.files.values())
             source = "< FILE" if is_file else ""
             variable = Variable(

@@ -414,7 +414,7 @@ def _warnings_and_expiries(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         for name, text in snapshot.stack.outputs().items()
         if name.startswith("kubeconfig-")
     }
-    dates = [*expiries(snapshot.history.config, kubeconfigs, suggest.Shell.current())]
+    dates = list(expiries(snapshot.history.config, kubeconfigs, suggest.Shell.current()))
     dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
     return map(
         Finding.of, [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]

@@ -141,7 +141,7 @@ def _overview(snapshot: Snapshot) -> list[Fact]:
 
 def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     """Return the Deployments and DaemonSets by name, in the order of the services config."""
-    listed: list[Deployment | DaemonSet] = [*snapshot.objects.deployments]
+    listed: list[Deployment | DaemonSet] = list(snapshot.objects.deployments)
     listed += snapshot.objects.daemon_sets
     workloads = {
         name_of(workload): workload
@@ -150,7 +150,7 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     }
     order = [
         *snapshot.services,
-        *sorted(workloads.keys() - {*_BUILT_IN_WORKLOADS}),
+        *sorted(workloads.keys() - set(_BUILT_IN_WORKLOADS)),
         *_BUILT_IN_WORKLOADS,
     ]
     return {name: workloads[name] for name in order if name in workloads}
