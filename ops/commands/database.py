@@ -143,17 +143,12 @@ def restore(
     question = f"Restore {chosen.id}, taken {ago(chosen.at)} ({chosen.purpose}), as {name}?"
     if not confirmed(question, yes=yes):
         return False
-    server = _with_port(stack, server)
+    if server and ":" not in server:
+        server = f"{server}:{stack.settings.checked().direct_connection['port']}"
     forced = "yes" if force else ""
     print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE=forced))
     _show_how_to_switch(stack, chosen.id, server, name)
     return True
-
-
-def _with_port(stack: Stack, server: str) -> str:
-    if not server or ":" in server:
-        return server
-    return f"{server}:{stack.settings.checked().direct_connection['port']}"
 
 
 def _show_how_to_switch(stack: Stack, backup: str, server: str, name: str) -> None:

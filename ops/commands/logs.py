@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, Final
@@ -14,9 +13,8 @@ import typer
 from honeydue.config.models.services import REDIS, REDIS_STANDBY
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
-from ops.cluster.log_reader import TRAEFIK, Entry, Reader
+from ops.cluster.log_reader import TRAEFIK, Reader
 from ops.options import StackOption
-from ops.pulumi.stack import Stack
 from ops.runner import Commands
 from ops.terminal import note
 
@@ -96,9 +94,17 @@ def logs(
     reader = Reader(stack.connect(), service, since, grep)
     containers = reader.new_containers(previous=previous)
     if not containers:
-        _require_service(stack, service)
+        names = [*stack.settings.services, REDIS, REDIS_STANDBY, DATABASE, TRAEFIK]
+        if service and service not in names:
+            raise OpsError(f"there is no service {service}", f"choose one of {', '.join(names)}")
+
     is_filtered = bool(since or grep)
-    entries = reader.read(containers, _options(previous=previous, is_filtered=is_filtered))
+    options: dict[str, object] = {}
+    if previous:
+        options["previous"] = "true"
+    if not is_filtered:
+        options["tailLines"] = TAIL
+    entries = reader.read(containers, options)
     try:
         shown = reader.show(entries if is_filtered else entries[-TAIL:])
         if follow:
@@ -106,30 +112,15 @@ def logs(
     except BrokenPipeError:  # `ops logs | head`
         sys.stdout = None
         return True
-    if containers:
-        _print_summary(entries, shown, is_filtered=is_filtered)
-    else:
+
+    if not containers:
         what = "no container has restarted" if previous else "no pod has started"
         note(f"Nothing to show: {what}.")
-    return reader.is_complete
-
-
-def _require_service(stack: Stack, service: str) -> None:
-    names = [*stack.settings.services, REDIS, REDIS_STANDBY, DATABASE, TRAEFIK]
-    if service and service not in names:
-        raise OpsError(f"there is no service {service}", f"choose one of {', '.join(names)}")
-
-
-def _options(*, previous: bool, is_filtered: bool) -> dict[str, object]:
-    options: dict[str, object] = {"previous": "true"} if previous else {}
-    return options if is_filtered else options | {"tailLines": TAIL}
-
-
-def _print_summary(entries: Sequence[Entry], shown: int, *, is_filtered: bool) -> None:
-    if not entries:
+    elif not entries:
         note(f"No log lines were found. {_UNREAD}")
     elif is_filtered:
         begins = f"{entries[0][1].at.astimezone():%d %b %H:%M}"
         note(f"Showing {shown} of {len(entries)} lines since {begins}. {_UNREAD}")
     elif len(entries) >= TAIL:
         note(f"Showing the last {TAIL} lines. Use --since 1h to see more.")
+    return reader.is_complete

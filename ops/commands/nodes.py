@@ -174,7 +174,17 @@ def run(
         maintenance = Maintenance(stack)
         plan = unfinished(maintenance.cluster)
         refuse_other_plan(plan, command)
-        steps = _resume(maintenance, plan) if plan else _choose_steps(maintenance, choose)
+        if plan:
+            print(f"Resuming the maintenance that started {ago(plan.began)}.")
+            maintenance.k3s = K3s.read(plan.k3s or str(maintenance.k3s))
+            running = [node.k3s for node in maintenance.cluster.nodes().values() if node.k3s]
+            check_step(running, maintenance.k3s.version)
+            steps = plan.steps
+        else:
+            nodes = maintenance.cluster.nodes()
+            chosen = choose(maintenance, nodes)
+            steps = {name: f"{work} {nodes[name].boot_id}" for name, work in chosen.items()}
+
         managers = maintenance.cluster.servers.keys()
         # Managers go first: Kubernetes does not support a kubelet newer than the API server.
         order = sorted(steps, key=lambda name: (name not in managers, name))
@@ -185,33 +195,15 @@ def run(
         if command == "upgrade":
             stack.settings.set(K3S, version)
         if len(managers) == 1 and rebuilt & managers:
-            return _recreate_cluster(stack, yes=yes, break_lock=break_lock)
-        _execute(
-            maintenance, plan or create_plan(maintenance.cluster, command, steps, version), order
-        )
+            print("Reinstalling the only manager erases etcd, so the cluster will be recreated.")
+            return rebuild(stack, Options(yes=yes, break_lock=break_lock, reinstall_all=True))
+        if not plan:
+            plan = create_plan(maintenance.cluster, command, steps, version)
+        _execute(maintenance, plan, order)
         if command == "upgrade":
             note_applied(stack, {K3S: version})
             maintenance.note_upgraded()
     return True
-
-
-def _resume(maintenance: Maintenance, plan: MaintenancePlan) -> Mapping[str, str]:
-    print(f"Resuming the maintenance that started {ago(plan.began)}.")
-    maintenance.k3s = K3s.read(plan.k3s or str(maintenance.k3s))
-    running = [node.k3s for node in maintenance.cluster.nodes().values() if node.k3s]
-    check_step(running, maintenance.k3s.version)
-    return plan.steps
-
-
-def _choose_steps(maintenance: Maintenance, choose: Choice) -> Mapping[str, str]:
-    nodes = maintenance.cluster.nodes()
-    chosen = choose(maintenance, nodes)
-    return {name: f"{work} {nodes[name].boot_id}" for name, work in chosen.items()}
-
-
-def _recreate_cluster(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
-    print("Reinstalling the only manager erases etcd, so the cluster will be recreated.")
-    return rebuild(stack, Options(yes=yes, break_lock=break_lock, reinstall_all=True))
 
 
 def _check_rebuilt_nodes(

@@ -197,21 +197,21 @@ def _without_aliases(node: Any, seen: set[int]) -> Any:
 
 
 def _quoted(item: Any, depth: int = 0) -> Any:
-    """Quote all strings for YAML, so that a commit hash like 12e4567 is not read as a number."""
+    """Quote all strings for YAML, so that a commit hash like 12e4567 is not read as a number.
+
+    Short nested collections are written on one line.
+    """
     if isinstance(item, str):
         # A block that ends with an empty line would absorb the empty lines that follow it.
         is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*[!-~]\n?", item)
         return LiteralScalarString(item) if is_block else DoubleQuotedScalarString(item)
-    return _quoted_section(item, depth) if isinstance(item, dict | list) else item
-
-
-def _quoted_section(section: dict[str, Any] | list[Any], depth: int) -> Any:
-    """Quote the strings in a map or list. Short nested collections are written on one line."""
-    node: Any = (
-        CommentedMap({key: _quoted(item, depth + 1) for key, item in section.items()})
-        if isinstance(section, dict)
-        else CommentedSeq([_quoted(item, depth + 1) for item in section])
-    )
-    if depth > 1 and len(text := json.dumps(section)) < 80 and "\\n" not in text:
+    node: Any
+    if isinstance(item, dict):
+        node = CommentedMap({key: _quoted(child, depth + 1) for key, child in item.items()})
+    elif isinstance(item, list):
+        node = CommentedSeq([_quoted(child, depth + 1) for child in item])
+    else:
+        return item
+    if depth > 1 and len(text := json.dumps(item)) < 80 and "\\n" not in text:
         node.fa.set_flow_style()
     return node

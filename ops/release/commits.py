@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from honeydue import suggest
 from honeydue.config.changes import SERVICES, value
 from honeydue.config.models import services
@@ -29,12 +27,19 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
         )
     repository = declared[service].repository if service else ""
     built = services.built(declared)
-    own = [
+    checkouts = [
         Checkout(stack.folder, config, candidate)
         for candidate in built
         if candidate.repository == repository
     ]
-    return _with_new_services(stack, _chosen_commits(own, wanted))
+    if wanted and not checkouts:
+        what = f"cannot deploy commit {wanted}: no service is built from the selected repository"
+        raise OpsError(what, "rerun without a commit, or specify a service with --service")
+    commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
+    if checkouts and not wanted:
+        for warning in build.left_out(str(checkouts[0].folder)):
+            say(warning, "yellow")
+    return _with_new_services(stack, commits)
 
 
 def running_commits(stack: Stack) -> dict[str, str]:
@@ -54,15 +59,4 @@ def _with_new_services(stack: Stack, commits: dict[str, str]) -> dict[str, str]:
     for checkout in (Checkout(stack.folder, config, service) for service in built):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):
             commits[checkout.commit_setting] = checkout.short("HEAD")
-    return commits
-
-
-def _chosen_commits(checkouts: Sequence[Checkout], wanted: str | None) -> dict[str, str]:
-    if wanted and not checkouts:
-        what = f"cannot deploy commit {wanted}: no service is built from the selected repository"
-        raise OpsError(what, "rerun without a commit, or specify a service with --service")
-    commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
-    if checkouts and not wanted:
-        for warning in build.left_out(str(checkouts[0].folder)):
-            say(warning, "yellow")
     return commits

@@ -68,17 +68,13 @@ def ask_about_the_product(stack: Stack) -> None:
         for index, _ in enumerate(stack.settings.get("honeydue:cluster.nodes") or ()):
             stack.settings.set(f"honeydue:cluster.nodes[{index}].name", f"{name}-{index + 1}")
     if name != stacks.APPLICATION and stack.settings.get(PRESET):
-        _ask_about_the_preset(stack)
+        question = "Does this stack run honeyDue's code, and need the honeyDue preset? yes or no"
+        if ask(question, validators.one_of("yes", "no"), "no") == "no":
+            stack.settings.set(PRESET, None)
     if not is_honeydue(stack.settings.services):
         _drop_placeholders_of_the_preset(stack)
     if services.built(stack.settings.services) or stack.settings.get(_AUTH):
         _ask_for_the_registry(stack)
-
-
-def _ask_about_the_preset(stack: Stack) -> None:
-    question = "Does this stack run honeyDue's code, and need the honeyDue preset? yes or no"
-    if ask(question, validators.one_of("yes", "no"), "no") == "no":
-        stack.settings.set(PRESET, None)
 
 
 def _drop_placeholders_of_the_preset(stack: Stack) -> None:

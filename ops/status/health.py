@@ -156,28 +156,21 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     return {name: workloads[name] for name in order if name in workloads}
 
 
-def _ready_and_wanted(service: Deployment | DaemonSet) -> tuple[int, int]:
-    if isinstance(service, DaemonSet):
-        status = filled(service.status)
-        return status.numberReady, status.desiredNumberScheduled
-    return filled(service.status).readyReplicas or 0, filled(service.spec).replicas or 0
-
-
 def _pods(service: Deployment | DaemonSet) -> str:
     """Summarize a workload's pods, such as `3 of 3 ready, commit 237c6b8`."""
-    ready, wanted = _ready_and_wanted(service)
+    label = "commit"
+    if isinstance(service, DaemonSet):
+        ready = filled(service.status).numberReady
+        wanted = filled(service.status).desiredNumberScheduled
+    else:
+        status = filled(service.status)
+        ready, wanted = status.readyReplicas or 0, filled(service.spec).replicas or 0
+        if (status.replicas or 0) > (status.updatedReplicas or 0):
+            label = "partly updated to commit"
     pods = f"{ready} of {wanted} ready" if wanted else paint("stopped (0 replicas)", "yellow")
     commit = annotation(service, TAG_ANNOTATION)
-    label = "partly updated to commit" if _has_old_pods(service) else "commit"
     text = f"{pods}, {label} {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
-
-
-def _has_old_pods(service: Deployment | DaemonSet) -> bool:
-    if isinstance(service, DaemonSet):
-        return False
-    status = filled(service.status)
-    return (status.replicas or 0) > (status.updatedReplicas or 0)
 
 
 def screen(status: Status) -> str:

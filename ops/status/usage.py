@@ -79,14 +79,10 @@ def redis(cluster: Cluster, objects: Objects) -> Iterator[Finding]:
     for problem in health.redis_problems(info, info):
         kind = Kind.POD if problem.urgent else Kind.OTHER
         yield replace(Finding.of(problem), kind=kind, service=REDIS.name)
-    yield from _standby(info, objects)
-
-
-def _standby(info: dict[str, str], objects: Objects) -> Iterator[Finding]:
     if health.REDIS_STANDBY in map(name_of, objects.deployments):  # A deleted one is drift.
         pods = [pod.to_dict() for pod in objects.pods if in_app_namespace(pod)]
-        if problem := health.standby_problem(info, pods):
-            yield Finding.of(problem)
+        if standby_problem := health.standby_problem(info, pods):
+            yield Finding.of(standby_problem)
 
 
 def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:

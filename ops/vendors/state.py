@@ -55,7 +55,8 @@ def complete_state(stack: Stack) -> None:
             raise error
         say(f"{error.what}. Its resources will not be refreshed.", "yellow")
     reachable = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
-    _refresh(stack, state, _at_vendors(state, reachable))
+    at_vendors = [entry for entry in state["resources"] if entry["type"].startswith(reachable)]
+    _refresh(stack, state, at_vendors)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
         planned = {entry["urn"]: entry for entry in stack.engine.planned()}
@@ -75,10 +76,6 @@ def pending_types(state: Mapping[str, Any] | None) -> list[str]:
     """Return the types of the resources with pending operations, whether running or interrupted."""
     operations = (state or {}).get("pending_operations") or ()
     return [pending["resource"]["type"] for pending in operations]
-
-
-def _at_vendors(state: Exported, vendors: tuple[str, ...]) -> list[Resource]:
-    return [entry for entry in state["resources"] if entry["type"].startswith(vendors)]
 
 
 def _interrupted(state: Exported) -> Resources:
