@@ -145,7 +145,10 @@ class OldApplication:
         if "@every" in workload.manifest["spec"].get("schedule", ""):
             return "its schedule has no cron equivalent"
         if workload.is_a_migration and len(self._migrations(workload.image)) > 1:
-            return "migration Jobs use different commands; set the correct one as a service's preDeploy"
+            return (
+                "migration Jobs use different commands; "
+                "set the correct one as a service's preDeploy"
+            )
         return ""
 
     def _migrations(self, image: str) -> set[tuple[str, ...]]:

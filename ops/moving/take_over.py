@@ -136,9 +136,8 @@ class TakeOver:
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
-            absent = KNOWN_AS_PLAIN - set(self.environment) | {s.name for s in SECRETS} - set(
-                self.secrets
-            )
+            absent = KNOWN_AS_PLAIN - set(self.environment)
+            absent |= {secret.name for secret in SECRETS} - set(self.secrets)
             pairs += [(name, None) for name in sorted(absent)]
         return " ".join(
             variables.fingerprint(*pair) for pair in pairs if pair[0] not in _STILL_CHECKED
@@ -223,9 +222,8 @@ class TakeOver:
         workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
         for name in needed:  # The list grows during the loop.
-            needed += self._referenced_by(self._workloads[name]) & self._workloads.keys() - set(
-                needed
-            )
+            remaining = self._workloads.keys() - set(needed)
+            needed += self._referenced_by(self._workloads[name]) & remaining
         is_own = repository_of(workload.image).startswith(
             self._old.prefix or repository_of(self._old.primary.image)
         )
@@ -262,9 +260,8 @@ class TakeOver:
                 command = list(arguments)
             else:
                 command = []
-            has_its_secrets = owner["secrets"] == ALL or self._values[service].names <= set(
-                owner["secrets"]
-            )
+            secrets = self._values[service].names
+            has_its_secrets = owner["secrets"] == ALL or secrets <= set(owner["secrets"])
             if command and has_its_secrets and job["files"].items() <= owner["files"].items():
                 has = self._values[name].variables
                 needs = self._values[service].variables
@@ -440,9 +437,8 @@ class TakeOver:
                     (r for r in chains if spec in chains[r] and (r is rule or _is_above(r, rule))),
                     key=lambda r: len(r.path),
                 )
-                entry = spec
+                entry = dict(spec)
                 if not all(spec in chain for chain in chains.values()):
-                    entry = dict(spec)
                     if not has_one_host:
                         entry["host"] = self._label(top.host)
                     if top.path != "/":

@@ -70,11 +70,11 @@ class Workload:
 
     @property
     def is_a_migration(self) -> bool:
+        if self.kind != "Job" or is_true(self.manifest, "Failed"):
+            return False
         words = " ".join([self.name, self.image.rpartition("/")[2], *self.command])
-        migrates = re.search(_MIGRATES, words, re.IGNORECASE) and not is_true(
-            self.manifest, "Failed"
-        )
-        return self.kind == "Job" and bool(migrates) and not re.search(rf"(?i)\b({_UNDOES})", words)
+        migrates = re.search(_MIGRATES, words, re.IGNORECASE)
+        return bool(migrates) and not re.search(rf"(?i)\b({_UNDOES})", words)
 
     @property
     def command(self) -> list[str]:
