@@ -92,7 +92,9 @@ def drill(home: Home) -> int:
         phases.append((time.monotonic(), "restoring the latest database backup"))
         output = ops(clone, "database", "restore", "latest", "restored", "--yes")
         lines = [line.strip() for _, line in output]
-        switch, deploy = (shlex.split(one) for one in lines if one.startswith(("pulumi ", "ops ")))
+        switch, deploy = (
+            shlex.split(line) for line in lines if line.startswith(("pulumi ", "ops "))
+        )
         subprocess.run(switch, cwd=clone, check=True)
         ops(clone, *deploy[1:], "--yes")
         phases.append((time.monotonic(), "the restored database is in use"))

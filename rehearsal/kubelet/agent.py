@@ -212,7 +212,9 @@ class Kubelet:
         """Return whether the pod can run in real containers, pulling its images if necessary."""
         containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
         real, namespace = self._containers, pod["metadata"]["namespace"]
-        return real is not None and all(real.provide(one["image"], namespace) for one in containers)
+        return real is not None and all(
+            real.provide(container["image"], namespace) for container in containers
+        )
 
     def _hand_over(self, pod: Json) -> None:
         """Label the pod so that the node's real kubelet runs it instead of this simulated one.

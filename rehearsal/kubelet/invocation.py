@@ -23,7 +23,9 @@ def resolve_container(pod: Json, spec: Json, address: str, data: Data, folder: P
     known = {"KUBERNETES_PORT": "tcp://10.43.0.1:443", "HOSTNAME": pod["metadata"]["name"]}
 
     def expanded(text: str) -> str:
-        return re.sub(r"\$(\$)|\$\(([^()]+)\)", lambda it: it[1] or known.get(it[2], it[0]), text)
+        return re.sub(
+            r"\$(\$)|\$\(([^()]+)\)", lambda match: match[1] or known.get(match[2], match[0]), text
+        )
 
     for source in spec.get("envFrom") or ():
         for name, content in _read_reference(source, data)[1].items():

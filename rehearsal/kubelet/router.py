@@ -103,7 +103,9 @@ class Router:
         self.silent = self.silent | {address} if is_silent else self.silent - {address}
         rules = ("INPUT -i", "OUTPUT -o", "FORWARD -i", "FORWARD -o")
         action = "--append" if is_silent else "--delete"
-        self._network.run("\n".join(f"iptables {action} {one} {address} -j DROP" for one in rules))
+        self._network.run(
+            "\n".join(f"iptables {action} {rule} {address} -j DROP" for rule in rules)
+        )
 
     def detach(self, address: str) -> None:
         with self._lock:

@@ -61,7 +61,9 @@ def _any_of(*schemas: Schema) -> Schema:
 
 
 def _section(model: Any, prefix: str) -> Schema:
-    schema = _object({one.key: _setting(one, prefix + one.key) for one in settings_of(model)})
+    schema = _object(
+        {setting.key: _setting(setting, prefix + setting.key) for setting in settings_of(model)}
+    )
     if model is PreDeploy:
         return _any_of(schema | {"required": ["command"]}, schema["properties"]["command"])
     if model is Middleware:  # Traefik validates the kind and its options.
@@ -82,7 +84,10 @@ def _shared_variables(path: str) -> Schema:
     """Allow any variable, and describe those of the preset."""
     value = _any_of(_value(SecretStr if path == SECRETS else Text, path), _NULL)
     known = preset.SECRETS if path == SECRETS else preset.ENVIRONMENT
-    described = {one.name: {"description": f"honeyDue preset: {one.meaning}."} for one in known}
+    described = {
+        variable.name: {"description": f"honeyDue preset: {variable.meaning}."}
+        for variable in known
+    }
     return {"type": "object", "properties": described, "patternProperties": {".": value}}
 
 
@@ -128,7 +133,9 @@ def _scalar(kind: Any, metadata: list[Any]) -> Schema:
 
 def _is_converted(value: Any, metadata: list[Any]) -> bool:
     """Return True if the validators of a string field convert this value to a valid string."""
-    validators: list[Any] = [one for one in metadata if isinstance(one, BeforeValidator | Matches)]
+    validators: list[Any] = [
+        item for item in metadata if isinstance(item, BeforeValidator | Matches)
+    ]
     try:
         for validator in validators:
             if isinstance(value, str) or not isinstance(validator, Matches):

@@ -90,11 +90,14 @@ class Checked(World):
 
     @property
     def intended(self) -> Values:
-        return [self.deployed, *(one for one in self.rollbacks if one not in self.failed)][-1]
+        return [
+            self.deployed,
+            *(release for release in self.rollbacks if release not in self.failed),
+        ][-1]
 
     @property
     def cannot_restore(self) -> bool:
-        return any(one in self.failed for one in (self.deployed, *self.rollbacks))
+        return any(release in self.failed for release in (self.deployed, *self.rollbacks))
 
     def copy(self) -> Any:
         return super().copy()
@@ -133,13 +136,15 @@ def check_restore(world: Checked, run: Run, new: Values) -> None:
         assert "--from-file" in run.words or run.words[1] != "rebuild", "2: a rebuild restores"
         return
     settings = [*world.used, *world.rollbacks] if run.plan.code_only else world.passed
-    assert new | {COMMIT: ""} in [one | {COMMIT: ""} for one in settings], "2: they ran together"
-    assert new[COMMIT] in [one[COMMIT] for one in world.passed], "2: it has run"
+    assert new | {COMMIT: ""} in [release | {COMMIT: ""} for release in settings], (
+        "2: they ran together"
+    )
+    assert new[COMMIT] in [release[COMMIT] for release in world.passed], "2: it has run"
     assert not run.plan.migrations, "2: it migrates nothing"
     has_chosen = run.words[1] == "rollback" and (run.words[2:3] or not world.tried)
     assert has_chosen or new == world.intended, "a restore applies the intended release"
     if run.words[1:] == ["rollback"] and not world.tried and new != world.deployed:
-        last = max(n for n, one in enumerate(world.commits) if one == world.deployed[COMMIT])
+        last = max(n for n, commit in enumerate(world.commits) if commit == world.deployed[COMMIT])
         assert new[COMMIT] in world.commits[: last + 1], "it goes backwards"
 
 
@@ -152,7 +157,7 @@ def reverts_a_manual_change(world: Checked, run: Run) -> bool:
 
 def undoes(old: Any, current: Any, new: Any) -> bool:
     if isinstance(old, list) and isinstance(current, list) and isinstance(new, list):
-        was, now, wanted = ({*map(str, one)} for one in (old, current, new))
+        was, now, wanted = ({*map(str, items)} for items in (old, current, new))
         return bool((now - was - wanted) | ((was - now) & wanted))
     return bool(new == old != current)
 
@@ -252,7 +257,7 @@ def record(world: Checked, run: Run, new: Values) -> None:
 
 def note_unseen(world: Checked, run: Run) -> None:
     if run.end == "passes" and not run.plan.target:
-        world.unseen = tuple(one for one in world.unseen if one[0] != run.clone)
+        world.unseen = tuple(change for change in world.unseen if change[0] != run.clone)
     (other,) = world.files.keys() - {run.clone}
     now = world.deployed | (world.infrastructure or {})
     new = values(run.plan.settings.config, SETTINGS)
@@ -262,13 +267,15 @@ def note_unseen(world: Checked, run: Run) -> None:
 
 def check_history(before: Checked, after: Checked) -> None:
     revisions = after.history.revisions
-    assert [one.number for one in revisions] == [*range(1, after.runs + 1)], "1: each run is listed"
+    assert [revision.number for revision in revisions] == [*range(1, after.runs + 1)], (
+        "1: each run is listed"
+    )
     if (before.pods, before.infrastructure) != (after.pods, after.infrastructure):
         assert after.runs > before.runs, "1: each change is listed"
     for old, new in zip(before.history.revisions, revisions, strict=False):
         results = old.model_dump(include={"status", "notes", "cause"})
         assert old == new.model_copy(update=results), "1: it only grows"
-    assert "pending" not in [one.status for one in revisions[:-1]]
+    assert "pending" not in [revision.status for revision in revisions[:-1]]
 
 
 # Following the advice
@@ -329,15 +336,19 @@ def take(world: Checked, step: Step, *, is_first: bool) -> None:
     assert started or not result.code, f"9: `{step.command}` was refused:\n{result.text}"
     if not is_first:
         return
-    assert not any(one in failed for one in started[:1]), "9: it deploys a release that has failed"
-    assert not any("crashes" in str(world.flaws.get(one[COMMIT])) for one in started), (
+    assert not any(release in failed for release in started[:1]), (
+        "9: it deploys a release that has failed"
+    )
+    assert not any("crashes" in str(world.flaws.get(release[COMMIT])) for release in started), (
         "9: a bad commit"
     )
-    assert BAD_COLOR not in [one[COLOR] for one in started], "9: it deploys a bad setting"
+    assert BAD_COLOR not in [release[COLOR] for release in started], "9: it deploys a bad setting"
     if is_unfinished and len(world.passed) > count:
         assert world.deployed[COMMIT] == intended[COMMIT], "9: it leads to the intended release"
     elif not is_unfinished and "rollback" in step.command:
-        assert "redis" not in [one.service for one in world.pod_findings()], "9: the cause is first"
+        assert "redis" not in [finding.service for finding in world.pod_findings()], (
+            "9: the cause is first"
+        )
 
 
 def check_decision(world: Checked, advice: Advice) -> None:
@@ -362,7 +373,9 @@ def check_data_loss(world: Checked, advice: Advice) -> None:
     assert world.cannot_restore, "10: it has failed"
     backups = [world.migrated[name] for name in re.findall(r"restore (backup\d+)", str(losing))]
     for backup in backups:
-        attempted = {one[COMMIT] for one in world.tried} - {one[COMMIT] for one in world.passed}
+        attempted = {release[COMMIT] for release in world.tried} - {
+            release[COMMIT] for release in world.passed
+        }
         assert not attempted & backup, "10: the backup already contains the migration"
 
 
@@ -425,7 +438,7 @@ def stop_the_worker(world: Checked) -> None:
 
 
 def fill_redis(world: Checked) -> None:
-    world.full_redis = [*world.full_redis, *(one[REDIS] for one in world.pods.values())]
+    world.full_redis = [*world.full_redis, *(release[REDIS] for release in world.pods.values())]
     world.last = None
 
 

@@ -26,7 +26,11 @@ def until(condition: Callable[[], object], seconds: float = 600) -> None:
 
 def define_middlewares(api: Api) -> None:
     """Install the CRD that the program gets by waiting for Traefik's chart."""
-    crd = next(one for one in definitions() if one["spec"]["names"]["kind"] == "Middleware")
+    crd = next(
+        definition
+        for definition in definitions()
+        if definition["spec"]["names"]["kind"] == "Middleware"
+    )
     crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     api.apply(f"{crds}/{crd['metadata']['name']}", crd)
     until(lambda: "Middleware'" in str(api.get("/apis/traefik.io/v1alpha1")))

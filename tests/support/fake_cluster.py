@@ -57,10 +57,14 @@ def _completed(kind: Any, given: Any) -> Any:
         return kind() if given is None else given
     completed = dict(given or {})
     hints = _hints(kind)
-    for one in _fields(kind):
-        is_always_there = one.required or (one.name in ("spec", "status") and "kind" in hints)
-        if completed.get(one.encode_name) is not None or is_always_there:
-            completed[one.encode_name] = _completed(hints[one.name], completed.get(one.encode_name))
+    for attribute in _fields(kind):
+        is_always_there = attribute.required or (
+            attribute.name in ("spec", "status") and "kind" in hints
+        )
+        if completed.get(attribute.encode_name) is not None or is_always_there:
+            completed[attribute.encode_name] = _completed(
+                hints[attribute.name], completed.get(attribute.encode_name)
+            )
     return completed
 
 

@@ -104,7 +104,10 @@ def rerun(
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     monkeypatch.setattr(
         "honeydue.clients.pulumi.state.resources_now",
-        lambda *_: [{"id": one.outputs.get("id", one.name), **vars(one)} for one in state],
+        lambda *_: [
+            {"id": resource.outputs.get("id", resource.name), **vars(resource)}
+            for resource in state
+        ],
     )
     return record(
         lambda: runpy.run_path(str(MAIN)),

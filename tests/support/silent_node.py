@@ -75,7 +75,11 @@ def cut_off(operator: Operator, node: str, requests: int = 1000) -> Outage:
     tls = ssl.create_default_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     tls.load_cert_chain(home.edge_ca.with_name("edge.crt"), home.edge_ca.with_name("edge.key"))
-    survivors = [one.split()[0] for name, one in operator.output("nodes").items() if name != node]
+    survivors = [
+        description.split()[0]
+        for name, description in operator.output("nodes").items()
+        if name != node
+    ]
     zero = time.monotonic() + LEAD_SECONDS
 
     def post(address: str) -> Post:
@@ -101,7 +105,7 @@ def cut_off(operator: Operator, node: str, requests: int = 1000) -> Outage:
                 )
             posts.append(pool.submit(post, survivors[number % len(survivors)]))
     silenced.result()
-    return Outage([one.result() for one in posts])
+    return Outage([future.result() for future in posts])
 
 
 def reconnect(operator: Operator, node: str) -> None:

@@ -13,4 +13,6 @@ SCHEMA: Final = json.loads((DIRECTORY / "stack.schema.json").read_text())
 
 
 def errors(file: object) -> list[str]:
-    return [f"{one.json_path}: {one.message}" for one in Draft7Validator(SCHEMA).iter_errors(file)]
+    return [
+        f"{error.json_path}: {error.message}" for error in Draft7Validator(SCHEMA).iter_errors(file)
+    ]

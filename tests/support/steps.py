@@ -39,8 +39,8 @@ class Steps:
             "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
             "release.drift.revert.workloads": lambda _: [],
             "release.verification.observation.Verification._replaces_serving_pods": lambda *_: True,
-            "release.verification.canary.Canary.run": lambda one: self.note(
-                f"canary of {one.service.name}"
+            "release.verification.canary.Canary.run": lambda canary: self.note(
+                f"canary of {canary.service.name}"
             ),
             "diagnostics.traffic.read": lambda *_: AccessLog(self.note("baseline"), True),
             "release.verification.observation.Verification.finish": lambda *_: (

@@ -202,8 +202,8 @@ class World:
         stack = Clone(self)
         found = [*survey.findings(stack, self.survey), *self.pod_findings()]
         found += [
-            Finding(one.name, "scaled manually", "", "", "", kind=Kind.DRIFT)
-            for one in self.production.drifts
+            Finding(drift.name, "scaled manually", "", "", "", kind=Kind.DRIFT)
+            for drift in self.production.drifts
         ]
         situation = Live.of(stack).situation_with(stack, self.survey, found)
         return replace(situation, now=datetime.fromisoformat(TIME))
@@ -255,8 +255,8 @@ class World:
     def is_too_old(self, release: Values) -> bool:
         """Return True if a later commit's migration has made the schema unusable for this one."""
         newest = max(self.migrated.get(release[DATABASE], ()), default="")
-        breaking = (one for one in self.flaws if "migration" in self.flaws[one])
-        return any(release[COMMIT] < one <= newest for one in breaking)
+        breaking = (commit for commit in self.flaws if "migration" in self.flaws[commit])
+        return any(release[COMMIT] < commit <= newest for commit in breaking)
 
     def pod_findings(self) -> Iterator[Finding]:
         for name, release in self.pods.items():

@@ -259,7 +259,7 @@ def declare(cloud: Cloud) -> None:
 
 
 def _selected(offers: Sequence[Record], name: str, field: str) -> list[str]:
-    return [one["name"] for one in (offers if name == "all" else [pick(offers, name, field)])]
+    return [offer["name"] for offer in (offers if name == "all" else [pick(offers, name, field)])]
 
 
 def _declare_related_resources(cloud: Cloud) -> None:

@@ -276,7 +276,9 @@ def test_the_operator_is_notified_once_for_each_lasting_problem(rounds: str, exp
     states = [
         "up" if is_success else "down"
         for subjects in rounds.split()
-        for is_success, _ in alert.pings([Problem(one, "", "", "") for one in subjects.strip("-")])
+        for is_success, _ in alert.pings(
+            [Problem(subject, "", "", "") for subject in subjects.strip("-")]
+        )
     ]
     assert [state for state, _ in groupby(states)] == expected.split()
 
@@ -307,7 +309,7 @@ def test_a_standing_alert_never_hides_a_new_outage(restarts: bool, lost_ping: in
 def test_a_lost_ping_does_not_silence_the_heartbeat_during_a_deploy() -> None:
     alert, send = Alert(), mock.Mock(side_effect=["", "HTTP 503", "", "", ""])
     for subjects in ([], ["api"], ["web"], ["worker"], []):
-        alert.report([Problem(one, "unavailable", "", "") for one in subjects], send)
+        alert.report([Problem(subject, "unavailable", "", "") for subject in subjects], send)
     assert [call.args[0] for call in send.call_args_list] == [True] * 5
 
 
@@ -322,7 +324,7 @@ def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     for expiry in known:
         for days, warns in ((90, False), (30, True), (-1, True)):
             now = datetime.fromisoformat(expiry.day).replace(tzinfo=UTC) - timedelta(days=days)
-            assert (expiry.about in [one.about for one in checks.problems(now)]) == warns
+            assert (expiry.about in [problem.about for problem in checks.problems(now)]) == warns
 
 
 @pytest.mark.parametrize(

@@ -95,7 +95,7 @@ def test_services_are_ordered_callees_first_or_rejected(declared_services: Servi
     for job, other in product(jobs, before):
         assert job.name in before[job.service_name]
         is_needed = (
-            any(other in reached(declared_services, some.service_name) for some in jobs)
+            any(other in reached(declared_services, any_job.service_name) for any_job in jobs)
             or other not in declared_services
         )
         is_earlier = other == job.name or (is_needed and other in before[job.name])
@@ -167,7 +167,9 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
                 if name not in reached(declared_services, n)
             ):
                 assert done.index(f"{callee} is ready") < min(starts)
-        for middleware in (one for one in recording.all("Middleware") if "-errors-" in one.name):
+        for middleware in (
+            resource for resource in recording.all("Middleware") if "-errors-" in resource.name
+        ):
             callee = middleware.inputs["spec"]["errors"]["service"]["name"]
             assert done.index(f"{callee} is ready") < done.index(middleware.name)
 

@@ -170,7 +170,7 @@ def test_reinstall_powers_the_server_on(server: Server) -> None:
     client = Hetzner(TOKEN)
     client.power(server, "poweroff")
     client.reinstall(server, "ubuntu-24.04", "#cloud-config")
-    assert [one.command for one in client.recent_actions(server)[:2]] == [
+    assert [action.command for action in client.recent_actions(server)[:2]] == [
         "start_server",
         "rebuild_server",
     ]

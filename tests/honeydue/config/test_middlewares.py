@@ -96,7 +96,7 @@ def test_expected_statuses_are_those_of_health_checks_and_of_routes_with_a_passw
     )
     parsed = settings(USERS, *services)
     checks = smoke_test.checks(parsed.services)
-    assert {one.url: one.expected for one in checks if one.expected} == {
+    assert {check.url: check.expected for check in checks if check.expected} == {
         "https://admin.myhoneydue.com/": [401],
         "https://api.myhoneydue.com/x": [401],
         "https://myhoneydue.com/x": [401],

@@ -98,7 +98,7 @@ def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> Non
 
 def test_only_routes_to_a_health_check_are_checked() -> None:
     checked = checks(settings(GROWN, config("cluster", {}), stack="staging").services)
-    assert [one.url for one in checked if one.service_name == "web"] == [
+    assert [check.url for check in checked if check.service_name == "web"] == [
         "https://app-staging.myhoneydue.com/"
     ]
 

@@ -148,8 +148,9 @@ def test_each_diagnosis_matches_the_golden_file() -> None:
             kinds.setdefault(plural.replace("sets", "_sets"), []).append(typed(KINDS[plural], item))
         findings = diagnose(Objects(**kinds), NOW)
         texts = [
-            f"{explain(one)}\n    kind   {one.kind.name}" + one.permanent * "\n    for good"
-            for one in findings
+            f"{explain(finding)}\n    kind   {finding.kind.name}"
+            + finding.permanent * "\n    for good"
+            for finding in findings
         ]
         parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

@@ -66,9 +66,9 @@ def deploy(
 
     def logged(pod: str, second: float) -> list[Request]:
         now = START + timedelta(seconds=second)
-        return [one for one in sent if one.address == pod and one.ended <= now]
+        return [request for request in sent if request.address == pod and request.ended <= now]
 
-    baseline = Baseline([one for one in arrivals(-300, 0, "old") if one.ended <= START])
+    baseline = Baseline([request for request in arrivals(-300, 0, "old") if request.ended <= START])
     trial = Trial(baseline=baseline, since=START, share=1 / (old_pods + 1))
     sent: list[Request] = []
     second, verdict = 0, "wait"
@@ -76,7 +76,7 @@ def deploy(
         sent += arrivals(second, second := second + 1)
         trial = replace(trial, seconds=second, new=logged("new", second), old=logged("old", second))
         verdict = trial.verdict(period)
-    count = sum(one.address == "new" for one in sent)
+    count = sum(request.address == "new" for request in sent)
     if verdict != "promote":
         return Result("canary", count, second)
     sent += arrivals(second, end := max(second + 20, period), "new")
@@ -127,8 +127,8 @@ def test_the_canary_rejects_a_bad_release_after_a_few_requests(
         return response if is_new else noisy(chance)
 
     results = [deploy(seed, 3, behave, period) for seed in range(50)]
-    assert {one.rejected_by for one in results} == {"canary"}
-    assert median(one.canary_requests for one in results) <= limit
+    assert {result.rejected_by for result in results} == {"canary"}
+    assert median(result.canary_requests for result in results) <= limit
 
 
 @pytest.mark.parametrize(("response", "rate"), [(FAILED, 0.2), (HANGS, 0.5)])
@@ -166,8 +166,8 @@ def test_neither_a_quiet_service_nor_a_fix_waits_for_the_canary(
     per_second: float, behave: Behaviour
 ) -> None:
     results = [deploy(seed, per_second, behave) for seed in range(100)]
-    assert {one.rejected_by for one in results} == {""}
-    assert median(one.canary_seconds for one in results) <= QUIET_SECONDS
+    assert {result.rejected_by for result in results} == {""}
+    assert median(result.canary_seconds for result in results) <= QUIET_SECONDS
 
 
 def requests(count: int, outcome: Outcome, path: str = "/", second: int = 0) -> list[Request]:

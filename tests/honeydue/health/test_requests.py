@@ -26,7 +26,7 @@ def classified(log: list[Request]) -> list[Request]:
 def test_a_pod_is_not_blamed_for_its_predecessor_and_no_query_is_kept() -> None:
     pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "pod"}}
     log = logged(500, "/old", minute=0) + logged(500, "/a?token=secret")
-    assert [one.endpoint for one in requests.served_by([pod], log)] == ["GET /a"]
+    assert [request.endpoint for request in requests.served_by([pod], log)] == ["GET /a"]
 
 
 def test_long_polls_raise_no_alert_and_do_not_distort_the_percentile() -> None:
@@ -39,7 +39,7 @@ def test_long_polls_raise_no_alert_and_do_not_distort_the_percentile() -> None:
 def test_a_hanging_or_crawling_service_is_not_taken_for_long_polls() -> None:
     hanging = logged(499, "/a", 30) * 7 + logged(200, "/a", 25) * 3
     crawling = [
-        one for path in ("/a", "/b") for one in logged(499, path, 9) + logged(200, path, 25)
+        request for path in ("/a", "/b") for request in logged(499, path, 9) + logged(200, path, 25)
     ]
     for log in (hanging, crawling * 5):
         assert requests.has_errors(classified(log + logged(200, "/health") * 5))

@@ -98,13 +98,15 @@ def test_admission_checks_every_image_field_of_a_pod(api: Api) -> None:
 
 
 @pytest.mark.parametrize(
-    "one",
+    "workload",
     [*(manifest_of(kind, "evil:1") for kind in VERSIONS), cron_job("evil:1")],
     ids=lambda item: item["kind"],
 )
-def test_admission_refuses_every_workload_kind_with_a_foreign_image(api: Api, one: Object) -> None:
+def test_admission_refuses_every_workload_kind_with_a_foreign_image(
+    api: Api, workload: Object
+) -> None:
     with pytest.raises(Refused, match="image evil:1 is refused"):
-        create(api, one)
+        create(api, workload)
 
 
 def test_admission_allows_our_images_k3s_images_and_dry_runs(api: Api) -> None:

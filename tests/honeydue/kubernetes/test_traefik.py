@@ -308,8 +308,8 @@ def classify(folder: Path, traefik: Traefik, cases: list[Case]) -> list[str]:
         list(pool.map(send, range(len(cases)), cases))
     soon(lambda: log.read_text().count("/script/") == len(cases))
     found = {
-        one.path.rpartition("/")[2]: one.outcome + " stream" * one.is_stream
-        for one in read_access_log(log.read_text())
+        request.path.rpartition("/")[2]: request.outcome + " stream" * request.is_stream
+        for request in read_access_log(log.read_text())
     }
     return [found.get(str(number), "omitted") for number in range(len(cases))]
 

@@ -221,6 +221,6 @@ def test_a_first_up_resumes_after_an_order_that_failed_late(lab: Lab) -> None:
     complete_state(lab.stack)
     assert lab.up()[0] == 0
     servers = lab.hetzner.app.store.snapshot()["servers"].values()
-    bootstraps = {one["name"]: "FOUNDER=true\n" in one["user_data"] for one in servers}
+    bootstraps = {server["name"]: "FOUNDER=true\n" in server["user_data"] for server in servers}
     assert bootstraps == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
     assert not lab.differences()

@@ -176,9 +176,9 @@ def test_what_an_unfinished_run_has_changed_is_not_a_manual_change(production: P
     production.shell("kubectl rollout restart deploy/api")
     production.apply(newer)
     production.cluster.patch(Deployment, "worker", spec={"replicas": 0})
-    assert [one.is_manual for one in production.drifts()] == [False, False]
+    assert [drift.is_manual for drift in production.drifts()] == [False, False]
     production.shell("kubectl scale deploy/api --replicas=0; kubectl set env deploy/worker A=b")
-    assert [one.is_manual for one in production.drifts()] == [True, True]
+    assert [drift.is_manual for drift in production.drifts()] == [True, True]
     api, worker = production.drifts()
     assert (api.replicas, worker.replicas) == (0, None)
     assert "minReadySeconds" not in str(api)

@@ -194,5 +194,5 @@ def test_a_restore_that_keeps_failing_offers_another_revision() -> None:
 def test_a_malformed_stack_file_does_not_prevent_advice(section: str) -> None:
     file = {**FIRST, f"honeydue:{section}": "not a section"}
     redis = finding(Kind.POD, "redis", "the fix", change={"honeydue:redis.memory": "1Gi"})
-    for one in (redis, finding(Kind.DRIFT), finding(Kind.SERVER)):
-        assert advice(after({}), one, file=file)
+    for cause in (redis, finding(Kind.DRIFT), finding(Kind.SERVER)):
+        assert advice(after({}), cause, file=file)

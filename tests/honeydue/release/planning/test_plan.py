@@ -106,7 +106,11 @@ def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
     history = after(*({"release": f"a{n:06}"} for n in range(KEPT + 2))).history
     assert len(history.revisions) == KEPT + 2
     assert history.is_full
-    assert [*history.releases] == [one.number for one in history.targets] == [*range(3, KEPT + 3)]
+    assert (
+        [*history.releases]
+        == [target.number for target in history.targets]
+        == [*range(3, KEPT + 3)]
+    )
 
 
 def test_failures_rollbacks_and_infrastructure_changes_evict_no_rollback_target() -> None:
@@ -128,7 +132,10 @@ def test_revision_statuses_after_a_series_of_failures_and_rollbacks() -> None:
     assert production.history.revisions[-1].status == "pending"
     production = production.run(production.plan_rollback())
     production = production.run(production.plan_restore("rebuild", FIRST))
-    assert [(one.action, one.status, one.went_live) for one in production.history.revisions] == [
+    assert [
+        (revision.action, revision.status, revision.went_live)
+        for revision in production.history.revisions
+    ] == [
         ("deploy", "superseded", False),
         ("deploy", "rolled-back", False),
         ("infrastructure", "superseded", False),
@@ -244,7 +251,8 @@ def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
         assert (observed.canaries, observed.verify_seconds) == ([], 60)
     turned_off = production.plan(edited(FIRST, {"verifySeconds": "0"}))
     others = [
-        replace(plan, operation=one) for one in (Deploy(no_verify=True), Deploy(action="rebuild"))
+        replace(plan, operation=operation)
+        for operation in (Deploy(no_verify=True), Deploy(action="rebuild"))
     ]
     for skipped in (*others, turned_off):
         assert (skipped.canaries, skipped.verify_seconds) == ([], 0)

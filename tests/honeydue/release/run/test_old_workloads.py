@@ -121,8 +121,10 @@ def test_only_rolled_back_pods_start_together_and_never_displace_serving_pods(
         if "paused" in change:
             rollout.start_all_pods(cluster, live)
         time.sleep(1.5)  # The controller could revert it, and timestamps have whole seconds.
-        specs = [filled(one.spec) for one in cluster.all(ReplicaSet, labels={NAME: name})]
-        return {filled(filled(one.template).spec).schedulerName: one.replicas for one in specs}
+        specs = [
+            filled(replica_set.spec) for replica_set in cluster.all(ReplicaSet, labels={NAME: name})
+        ]
+        return {filled(filled(spec.template).spec).schedulerName: spec.replicas for spec in specs}
 
     create(cluster, name, schedulerName="earlier")
     sizes(replicas=3, strategy=ROLLING)

@@ -166,7 +166,9 @@ def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_
 def test_a_password_comes_before_its_route_which_keeps_its_name() -> None:
     guarded = run(with_service("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
-    middleware = next(one for one in guarded.all("Middleware") if "basicauth" in one.name)
+    middleware = next(
+        resource for resource in guarded.all("Middleware") if "basicauth" in resource.name
+    )
     users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])
     assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
     assert {middleware.urn, users.urn} <= guarded.closure(route)
@@ -181,7 +183,11 @@ def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     before = run(EVERYTHING, MIGRATES)
-    checkpoints = [one for one in release(monkeypatch, Steps()) if one.name.startswith("revision-")]
+    checkpoints = [
+        resource
+        for resource in release(monkeypatch, Steps())
+        if resource.name.startswith("revision-")
+    ]
     results = [("pending", ""), ("pending", "1234abcd"), ("deployed", "1234abcd")]
     for written, expected in enumerate(results, start=1):
         history = read_history(map(vars, [*before, *checkpoints[:written]]))

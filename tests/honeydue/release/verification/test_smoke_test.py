@@ -72,9 +72,9 @@ def test_a_route_with_a_password_must_ask_for_it(
     config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
     original_request = urls._request
 
-    def at_the_site(one: UrlCheck) -> urls.UrlResult:
+    def at_the_site(url_check: UrlCheck) -> urls.UrlResult:
         return original_request(
-            replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}")
+            replace(url_check, url=f"{site}/{status if url_check.url.endswith('/staff') else 200}")
         )
 
     monkeypatch.setattr(urls, "_request", at_the_site)
