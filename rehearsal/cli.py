@@ -39,7 +39,7 @@ app = typer.Typer(
 
 def main(arguments: Sequence[str]) -> int:
     try:
-        app(args=[*arguments], prog_name="python -m rehearsal")
+        app(args=list(arguments), prog_name="python -m rehearsal")
     except SystemExit as end:
         return end.code if isinstance(end.code, int) else 1
     except RehearsalError as error:
@@ -190,7 +190,7 @@ def sell_out(
     """Mark server types as sold out in the fake Hetzner API."""
     request = ("DELETE", "/sold-out") if restock else ("PUT", f"/sold-out/{server_type}/{location}")
     sold_out = serve.control(serve.place(Home.current()).hcloud, *request)["sold_out"]
-    print("sold out:", ", ".join(sorted({*sold_out})) or "nothing")
+    print("sold out:", ", ".join(sorted(set(sold_out))) or "nothing")
 
 
 @app.command()

@@ -236,7 +236,7 @@ class Copy:
         for name, service in _services(self._config).items():
             entries = service.get("middlewares")
             for entry in list(entries) if isinstance(entries, list) else ():
-                if any({"forwardAuth", "plugin", "redis"} & {*part} for part in _sections(entry)):
+                if any({"forwardAuth", "plugin", "redis"} & set(part) for part in _sections(entry)):
                     service["middlewares"].remove(entry)
                     self.untried[f"Middleware of {name}"] = "it calls an external server"
             for section in _sections(service):
@@ -316,7 +316,7 @@ def _named_secrets(service: Section, extended: Section) -> dict[str, str]:
             elif isinstance(value, dict) and value.get("secret"):
                 named[str(value["secret"])] = key
     complete = {**extended, **service}
-    generated = [*_section(complete, "database")]
+    generated = list(_section(complete, "database"))
     generated += ["REDIS_URL", "REDIS_PASSWORD"] if "redis" in str(complete.get("calls")) else []
     return {name: kind for name, kind in named.items() if name not in generated}
 
@@ -360,6 +360,6 @@ def _sections(value: object) -> Iterator[Section]:
     """Yield every mapping nested in the value, recursively."""
     if isinstance(value, dict):
         yield value
-        value = [*value.values()]
+        value = list(value.values())
     for part in value if isinstance(value, list) else ():
         yield from _sections(part)

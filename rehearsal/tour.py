@@ -119,7 +119,7 @@ def _simulated(home: Home) -> dict[str, str]:
     template = r"jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/name}"
     command = ["kubectl", "-n", "honeydue", "get", "pods", f"--selector=!{REAL}", "-o", template]
     listed = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-    names = ", ".join(sorted({*listed.split()} - {"database"}))
+    names = ", ".join(sorted(set(listed.split()) - {"database"}))
     return {"Simulated": f"{names}: the image could not be pulled"} if names else {}
 
 

@@ -66,7 +66,7 @@ def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> N
         if isinstance(node, ast.Call)
         and re.match(r"subprocess\.(?!CompletedProcess)", ast.unparse(node.func))
     ]
-    assert {*starts} == {("honeydue/local/processes.py", True)}
+    assert set(starts) == {("honeydue/local/processes.py", True)}
 
 
 @pytest.mark.parametrize("name", ["ops", "rehearsal"])
@@ -82,7 +82,7 @@ def test_lock_files_include_every_requirement(name: str) -> None:
     locked = re.findall(
         r"(?m)^(\S+==[^\s;]+)", (REPOSITORY / name / "requirements.lock").read_text()
     )
-    assert required(REPOSITORY / name / "requirements.txt") <= {*locked}
+    assert required(REPOSITORY / name / "requirements.txt") <= set(locked)
 
 
 def test_no_private_key_is_committed_outside_of_the_tests() -> None:

@@ -50,7 +50,7 @@ def arguments(page: Path, program: str) -> Iterator[list[str]]:
 def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, REPOSITORY))
     for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
-        if name.startswith("-") or {*words} & {*cli.HELP}:
+        if name.startswith("-") or set(words) & set(cli.HELP):
             continue
         assert name in cli.COMMANDS, name
         command = cli.command(name)
@@ -151,7 +151,7 @@ def test_the_stolen_laptop_runbook_lists_every_secret_setting() -> None:
         if is_secret(field) and place != ("inherited",)  # not a credential
     }
     page = (REPOSITORY / "docs/stolen-laptop.md").read_text()
-    assert {*re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)} == secrets
+    assert set(re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)) == secrets
 
 
 def merged(old: Any, new: Any) -> Any:

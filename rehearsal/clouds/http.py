@@ -221,7 +221,7 @@ class RestApi:
         @self.route("PUT", "/refuse/<code>", query={"request", "times"}, root=OPERATORS)
         def refuse(call: Call) -> Reply:
             if call.matched["code"] not in dialect.REFUSALS:
-                return Reply([*dialect.REFUSALS], 400)
+                return Reply(list(dialect.REFUSALS), 400)
             self.refuse(call.matched["code"], call.args["request"], int(call.args["times"]))
             return Reply({})
 

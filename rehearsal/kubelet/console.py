@@ -45,7 +45,7 @@ class Console:
 
         Call this after the process has started.
         """
-        for descriptor in {*self.streams.values()}:
+        for descriptor in set(self.streams.values()):
             os.close(descriptor)
         self._thread.start()
 

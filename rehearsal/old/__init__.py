@@ -42,7 +42,11 @@ ZONE: Final = "honeydue.test"
 OLD_DATABASE: Final = "honeydue_prod"  # as in production.yaml
 NETWORK: Final = 2**31 - 1  # Also the server's ID. It is far above the fake Hetzner's IDs.
 AUTHORITIES: Final = (
-    *("server-ca", "client-ca", "request-header-ca", "etcd/peer-ca", "etcd/server-ca"),
+    "server-ca",
+    "client-ca",
+    "request-header-ca",
+    "etcd/peer-ca",
+    "etcd/server-ca",
 )
 
 
@@ -132,7 +136,7 @@ class OldProduction:
         )
         crds = self.folder / "definitions.json"
         replace_file(
-            crds, json.dumps({"apiVersion": "v1", "kind": "List", "items": [*definitions()]})
+            crds, json.dumps({"apiVersion": "v1", "kind": "List", "items": list(definitions())})
         )
         return all(self._kubectl("apply", f"--filename={file}") for file in (crds, *OBJECTS))
 

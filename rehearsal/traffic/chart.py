@@ -137,7 +137,7 @@ def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
     container = {
         "name": "traefik",
         "image": f"{IMAGE}:{TRAEFIK_VERSION}",
-        "args": [*_arguments(left)],
+        "args": list(_arguments(left)),
         "readinessProbe": {
             "httpGet": {"path": "/ping", "port": PORTS["traefik"]},
             "initialDelaySeconds": 2,  # Traefik responds before it has loaded all routes.

@@ -119,7 +119,7 @@ def _collection(kind: Any, path: str) -> Schema:
 def _scalar(kind: Any, metadata: list[Any]) -> Schema:
     """Describe a scalar. `pulumi config set` writes top-level numbers and booleans as strings."""
     if get_origin(kind) is Literal:
-        return {"enum": [*get_args(kind)]}
+        return {"enum": list(get_args(kind))}
     if kind is bool:
         return {"enum": [True, False, "true", "false"]}
     if kind is int and constraint(metadata, "strict"):

@@ -39,7 +39,7 @@ variables are passed through unchanged. The placeholders in the defaults are:
 
 
 def render() -> str:
-    top_level = [*settings_of(Settings)]
+    top_level = list(settings_of(Settings))
     blocks = ["## Top-level settings", table(_HEADER, (_row(setting, "") for setting in top_level))]
     for setting in top_level:
         model, suffix = _nested(setting.annotation)

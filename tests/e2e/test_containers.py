@@ -114,7 +114,7 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
         def sent() -> list[str]:
             return re.findall(r"sent ([\w-]+)", str(logs.copy()))
 
-        user.soon(lambda: {*user.reminders} <= {*sent()})
+        user.soon(lambda: set(user.reminders) <= set(sent()))
     print(len(responses), "requests,", len(user.reminders), "tasks")
     assert sorted(sent()) == sorted(user.reminders)
     old, new = ([datetime.fromisoformat(line.split()[0]) for line in log] for log in logs.values())

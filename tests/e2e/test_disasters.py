@@ -105,7 +105,7 @@ def test_env_points_a_shell_at_the_rehearsal(operator: Operator) -> None:
 
 def test_kubectl_shows_redis_and_its_sidecar_as_ready(operator: Operator) -> None:
     pods = operator.must("kubectl", "-n", "honeydue", "get", "pods")
-    assert {*re.findall(r"(?m)^redis-\S+ +(\S+)", pods)} == {"2/2"}
+    assert set(re.findall(r"(?m)^redis-\S+ +(\S+)", pods)) == {"2/2"}
 
 
 def test_a_refresh_changes_nothing(operator: Operator) -> None:

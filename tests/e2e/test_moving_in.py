@@ -73,12 +73,14 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
     for secret in ("hYv1u8Zr5Qk", "-in-a-configmap", "rehearsal%40", "metrics-token", "{SHA}"):
         assert secret not in plaintext
     services = operator.settings()["honeydue:services"]
-    assert {*services} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
+    assert set(services) == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
     assert services["api"]["smokeTest"] == ["/"]
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
-        *("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")
+        "Deployment worker",
+        "PersistentVolumeClaim redis-data",
+        "Schedule volumes",
     ]
     assert operator.revisions()[0]["commits"]["api"] == "inherited", (
         "`latest` is not built from the checkout"

@@ -76,7 +76,7 @@ def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> N
 def test_the_help_loads_neither_pulumi_nor_a_vendor(tmp_path: Path) -> None:
     """Avoiding these imports keeps `ops --help` under a second."""
     done = ops("--help", folder=tmp_path, PYTHONPROFILEIMPORTTIME="1")
-    assert re.findall(r"(?m)^  ([a-z][a-z-]+)  ", done.stdout) == [*cli.COMMANDS]
+    assert re.findall(r"(?m)^  ([a-z][a-z-]+)  ", done.stdout) == list(cli.COMMANDS)
     assert not re.search(r"\| +(pulumi|pydantic|httpx|cloudflare)\b", done.stderr)
 
 

@@ -157,7 +157,7 @@ def reverts_a_manual_change(world: Checked, run: Run) -> bool:
 
 def undoes(old: Any, current: Any, new: Any) -> bool:
     if isinstance(old, list) and isinstance(current, list) and isinstance(new, list):
-        was, now, wanted = ({*map(str, items)} for items in (old, current, new))
+        was, now, wanted = (set(map(str, items)) for items in (old, current, new))
         return bool((now - was - wanted) | ((was - now) & wanted))
     return bool(new == old != current)
 
@@ -178,7 +178,7 @@ def expected_dangers(world: Checked, run: Run) -> dict[DangerKind, object]:
     is_older = not run.plan.target and new[COMMIT] < world.intended[COMMIT]
     return {
         DangerKind.EARLIER_SECRET: any(
-            new[SECRET] in {*secrets[:n]} - {secrets[n]} for n in places
+            new[SECRET] in set(secrets[:n]) - {secrets[n]} for n in places
         ),
         DangerKind.OTHER_DATABASE: any(old[DATABASE] != new[DATABASE] for old in live),
         DangerKind.LOST_PROTECTION: any(old[GUARD] for old in live) and not new[GUARD],
@@ -267,7 +267,7 @@ def note_unseen(world: Checked, run: Run) -> None:
 
 def check_history(before: Checked, after: Checked) -> None:
     revisions = after.history.revisions
-    assert [revision.number for revision in revisions] == [*range(1, after.runs + 1)], (
+    assert [revision.number for revision in revisions] == list(range(1, after.runs + 1)), (
         "1: each run is listed"
     )
     if (before.pods, before.infrastructure) != (after.pods, after.infrastructure):
@@ -320,7 +320,7 @@ def check_tracks(world: Checked, tracks: Sequence[Track]) -> None:
 
 def take(world: Checked, step: Step, *, is_first: bool) -> None:
     intended, failed, count = world.intended, world.failed, len(world.passed)
-    is_unfinished = bool(world.tried) or not [*world.pod_findings()]
+    is_unfinished = bool(world.tried) or not list(world.pod_findings())
     started: list[Values] = []
     world.observers = [
         *world.observers,
@@ -354,7 +354,7 @@ def take(world: Checked, step: Step, *, is_first: bool) -> None:
 def check_decision(world: Checked, advice: Advice) -> None:
     """A decision has a reason, and none of its complete commands is refused."""
     has_edits = any(step.purpose.startswith("or first remove") for step in advice.steps)
-    is_unexplained = not (world.tried or advice.is_decision) and [*world.pod_findings()]
+    is_unexplained = not (world.tried or advice.is_decision) and list(world.pod_findings())
     has_dangers = any(step.dangers for step in advice.steps)
     has_reason = world.cannot_restore or has_edits or is_unexplained or has_dangers
     is_from_the_file = world.is_rebuilding and "--from-file" in advice.render()
@@ -473,7 +473,7 @@ def typing(line: str) -> Event:
 
 def during(event: Event, *accidents: Accident | None) -> Event:
     def happen(world: Checked) -> None:
-        world.accidents = [*accidents]
+        world.accidents = list(accidents)
         event(world)
 
     return happen

@@ -137,7 +137,7 @@ def test_container_keeps_its_own_virtualenv_and_caches(mac: Mac) -> None:
     mac.environment["HONEYDUE_REHEARSAL_CACHE"] = str(cache)
     mac.run("make rehearse")
     run = mac.calls()[0]
-    assert {f"--volume={mac.checkout}{path}" for path in ("/.venv", "/.rehearsal")} < {*run}
+    assert {f"--volume={mac.checkout}{path}" for path in ("/.venv", "/.rehearsal")} < set(run)
     assert f"--volume={cache}:/root/.cache/honeydue-rehearsal" in run
     assert "--privileged" not in run
 

@@ -46,7 +46,7 @@ def test_every_environment_variable_is_documented() -> None:
         if file.suffix in (".py", ".sh")
         for match in re.finditer(pattern, file.read_text())
     }
-    documented = {*re.findall(r"(?m)^\| `(\w+)`", FILES["environment.md"]())}
+    documented = set(re.findall(r"(?m)^\| `(\w+)`", FILES["environment.md"]()))
     assert not used - documented, "describe them in scripts/reference/environment.py"
     assert not {name for name in documented - used if name.startswith("HONEYDUE_")}
 

@@ -213,7 +213,7 @@ class FakeCluster(Cluster):
             for section, fields in body.items():
                 self.listed[name][section] = self.listed[name].get(section, {}) | fields
         if name == "nodes":
-            return _ok(items=[*self.listed.values()])
+            return _ok(items=list(self.listed.values()))
         return _ok() if name in self.listed else Response(404, "{}")
 
 

@@ -62,7 +62,7 @@ def node_of(operator: Operator, service: str) -> str:
 
 
 def queued_tasks(operator: Operator) -> set[str]:
-    return {*operator.must(*REDIS_CLI, "ZRANGE", "asynq:{default}:scheduled", "0", "-1").split()}
+    return set(operator.must(*REDIS_CLI, "ZRANGE", "asynq:{default}:scheduled", "0", "-1").split())
 
 
 def wait_for_the_standby(operator: Operator) -> None:

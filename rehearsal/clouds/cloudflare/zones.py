@@ -89,7 +89,7 @@ def register_get_and_delete(
 def declare(app: RestApi) -> None:
     @app.route("GET", "/zones", query=PAGES)
     def list_zones(call: Call) -> Reply:
-        return page(call, [*call.state["zones"].values()])
+        return page(call, list(call.state["zones"].values()))
 
     def find(call: Call) -> Record:
         settings, name = call.state["settings"][zone_of(call)["id"]], call.matched["name"]

@@ -228,7 +228,7 @@ class Cloud:
             if kind == "primary_ips" and not wanted:
                 raise invalid("delete", "is required")
             record["protection"] |= wanted
-            if len({*record["protection"].values()}) > 1:
+            if len(set(record["protection"].values())) > 1:
                 raise invalid("rebuild", "delete and rebuild protection must have the same value")
             return self.acted(call, "change_protection", **{singular: record})
 

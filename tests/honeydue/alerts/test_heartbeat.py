@@ -301,7 +301,7 @@ def test_a_standing_alert_never_hides_a_new_outage(restarts: bool, lost_ping: in
         problems.append(Problem(subject, "down", "", ""))
         for _ in range(5):
             alert.report(problems, send)
-    *_, (is_up, pings) = ((up, [*same]) for up, same in groupby(delivered, lambda ping: ping[0]))
+    *_, (is_up, pings) = ((up, list(same)) for up, same in groupby(delivered, lambda ping: ping[0]))
     assert not is_up
     assert "node-1" in pings[0][1]  # Healthchecks notifies only of a ping that changes the state.
 
@@ -316,7 +316,7 @@ def test_a_lost_ping_does_not_silence_the_heartbeat_during_a_deploy() -> None:
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     pem = self_signed("test", ca=True)[0].decode()
     text = kubeconfig(servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k")
-    declared = [*expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell())]
+    declared = list(expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell()))
     world = World()
     known = [*declared, *health.k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
     assert len(known) == 6

@@ -281,7 +281,7 @@ def test_a_dump_fails_soon_after_its_connection_dies_silently(pods: Pods, server
             with socket.socket(socket.AF_UNIX) as backend:
                 backend.connect("{PGHOST}/.s.PGSQL.{PGPORT}".format_map(server.address))
                 peers = {self.request: backend, backend: self.request}
-                while data := (source := select.select([*peers], [], [])[0][0]).recv(65536):
+                while data := (source := select.select(list(peers), [], [])[0][0]).recv(65536):
                     if b"COPY public.notes" in data:
                         drop_every_packet(self.request)
                         finished.wait(180)

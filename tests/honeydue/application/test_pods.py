@@ -19,7 +19,7 @@ from tests.support.golden import agrees
 HOSTS = {"api": "api.myhoneydue.com", "admin": "admin.myhoneydue.com"}
 EVERY = ["admin", "api", "redis", "redis-standby", "worker"]
 every_workload = pytest.mark.parametrize("name", EVERY)
-every_serving_workload = pytest.mark.parametrize("name", sorted({*EVERY} - {"redis-standby"}))
+every_serving_workload = pytest.mark.parametrize("name", sorted(set(EVERY) - {"redis-standby"}))
 
 
 def test_these_tests_know_every_workload() -> None:
@@ -62,7 +62,7 @@ def test_each_service_runs_its_image_by_digest_after_its_dependencies(name: str)
     place = "public.ecr.aws/docker/library" if "redis" in name else "gitea.treytartt.com/admin"
     assert re.fullmatch(rf"{place}/[a-z0-9:.-]+@sha256:[0-9a-f]{{64}}", container["image"])
     # Only the pod's ConfigMaps, Secrets and PriorityClass have names with these prefixes.
-    names = {*re.findall(r'"((?:honeydue|gitea)-[\w-]+)"', json.dumps(pod(workload)))}
+    names = set(re.findall(r'"((?:honeydue|gitea)-[\w-]+)"', json.dumps(pod(workload))))
     urns = {
         resource.inputs["metadata"]["name"]: resource.urn
         for resource in declared()
@@ -103,7 +103,10 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
     assert len(spec["tolerations"]) == 2, "not-ready and unreachable"
     # Any other volume type would be tied to the lost node.
     assert {key for volume in spec["volumes"] for key in volume} <= {
-        *("name", "emptyDir", "configMap", "secret")
+        "name",
+        "emptyDir",
+        "configMap",
+        "secret",
     }
     if workload.inputs["spec"]["replicas"] > 1:
         (spread,) = spec["topologySpreadConstraints"]

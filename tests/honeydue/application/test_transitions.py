@@ -89,7 +89,7 @@ def test_services_are_ordered_callees_first_or_rejected(declared_services: Servi
     before = order.predecessors(read)
     jobs = services.pre_deploy_jobs(read)
     for pod in services.with_pre_deploy_jobs(read):
-        assert before[pod.name] <= {*list(before)[: list(before).index(pod.name)]}
+        assert before[pod.name] <= set(list(before)[: list(before).index(pod.name)])
         for callee in declared_services.keys() & pod.calls:
             assert (callee in before[pod.name]) != (pod.name in reached(declared_services, callee))
     for job, other in product(jobs, before):
@@ -152,7 +152,7 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
     assert policies(first).items() <= meanwhile.items()
     for callers, callees in product((old, new), repeat=2):
         assert all(is_open(meanwhile.values(), *need) for need in needs(callers, callees))
-    for need in {*needs(old, old)} - {*needs(new, new)}:
+    for need in set(needs(old, old)) - set(needs(new, new)):
         assert need[0] == FLANNEL or not is_open(policies(second).values(), *need)
 
     for declared_services, recording, done in ((old, first, built), (new, second, changed)):

@@ -119,7 +119,7 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
         assert (may(credentials, IMAGE, "read"), may(credentials, IMAGE, "write")) == expected
     images = [push(url, tag) for tag in ("aaaaaaa", "bbbbbbb", "ccccccc", "by-hand")]
     prune_repository(WRITER, IMAGE, {"bbbbbbb"}, needed=images[2])
-    assert [*map(replace(WRITER, token="pulls").has, images)] == [False, True, True, True]
+    assert list(map(replace(WRITER, token="pulls").has, images)) == [False, True, True, True]
     with pytest.raises(RegistryError, match="503"):
         replace(WRITER, token="outage").has(images[1])
 

@@ -63,7 +63,10 @@ def test_an_invalid_field_is_reported_with_its_service(field: str, words: str, f
 def test_all_problems_of_a_service_are_reported_together() -> None:
     invalid = with_service("new", image="nginx", user=0, calls=["nobody"], secrets=["TOKEN"])
     assert [problem.setting.removeprefix("honeydue:") for problem in problems(invalid)] == [
-        *("secrets.TOKEN", "services.new.calls[0]", "services.new.image", "services.new.user")
+        "secrets.TOKEN",
+        "services.new.calls[0]",
+        "services.new.image",
+        "services.new.user",
     ]
 
 

@@ -16,7 +16,7 @@ from tests.support import sampling
 def logged(status: int, path: str, seconds: float = 0.05, minute: int = 2) -> list[Request]:
     entry = {"StartUTC": f"2026-12-01T03:0{minute}:00Z", "ServiceAddr": "pod:80"}
     fields = {"DownstreamStatus": status, "Duration": seconds * 1e9, "RequestPath": path}
-    return [*requests.read_access_log(f"not a request\n{json.dumps(entry | fields)}")]
+    return list(requests.read_access_log(f"not a request\n{json.dumps(entry | fields)}"))
 
 
 def classified(log: list[Request]) -> list[Request]:

@@ -324,7 +324,7 @@ def test_a_node_leaves_and_only_then_may_its_server_be_deleted(
     leave = leaving(fake_cluster, nodes(1))
     for name in ("honeydue-2", "honeydue-3"):
         leave(name)
-    assert [*fake_cluster.nodes()] == ["honeydue-1"]
+    assert list(fake_cluster.nodes()) == ["honeydue-1"]
     protected = {name: is_protected(server) for name, server in project().ours.items()}
     assert protected == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
 
@@ -342,7 +342,7 @@ def test_a_preview_refuses_to_leave_too_few_managers(
         NodeError, match=r"honeydue-2 cannot be removed(.|\n)*honeydue-1: no response"
     ):
         leaving(fake_cluster, nodes(1))("honeydue-2")
-    assert [*fake_cluster.nodes()] == [*NODES], "nothing was changed"
+    assert list(fake_cluster.nodes()) == list(NODES), "nothing was changed"
 
 
 def test_no_plan_replaces_a_server(fake_cluster: FakeCluster) -> None:

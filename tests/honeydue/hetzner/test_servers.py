@@ -27,11 +27,11 @@ def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
 ) -> None:
     declared = production.one("hcloud:index/firewall:Firewall").inputs["rules"]
     assert {rule["direction"] for rule in declared} == {"in"}
-    sources = {(rule["protocol"], rule.get("port")): {*rule["sourceIps"]} for rule in declared}
+    sources = {(rule["protocol"], rule.get("port")): set(rule["sourceIps"]) for rule in declared}
     assert sources == {
         ("icmp", None): {"0.0.0.0/0", "::/0"},
-        ("tcp", "80"): {*PINNED},
-        ("tcp", "443"): {*PINNED},
+        ("tcp", "80"): set(PINNED),
+        ("tcp", "443"): set(PINNED),
         ("tcp", "6443"): {"203.0.113.7/32"},
         ("tcp", "22"): {"2001:db8:0:1::/64"},
     }
@@ -46,8 +46,12 @@ def test_server_ignores_changes_of_image_type_location_and_user_data(production:
     for server in production.all("Server"):
         assert server.inputs["deleteProtection"], "until it has left"
         assert server.inputs["rebuildProtection"]
-        assert {*server.ignore_changes} == {
-            *("image", "location", "serverType", "sshKeys", "userData")
+        assert set(server.ignore_changes) == {
+            "image",
+            "location",
+            "serverType",
+            "sshKeys",
+            "userData",
         }
         # Replacing an input's dependency replaces the server, even if the input is ignored.
         others = {ip.urn for ip in production.all("PrimaryIp") if server.name not in ip.name}

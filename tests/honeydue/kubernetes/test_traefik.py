@@ -327,7 +327,7 @@ def test_each_response_is_classified_from_what_traefik_logs(tmp_path: Path) -> N
     aborted = [name for name in REQUESTS if name.endswith(("body", "chunk"))]
     expected |= {(name, "hang", seconds): "omitted" for name in aborted for seconds in range(2, 8)}
     with running(tmp_path, Pod()) as traefik:
-        found = classify(tmp_path, traefik, [*expected])
+        found = classify(tmp_path, traefik, list(expected))
     assert dict(zip(expected, found, strict=True)) == expected
 
 

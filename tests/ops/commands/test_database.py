@@ -98,7 +98,7 @@ def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
     bucket.add("database", days=13)
     assert bucket.findings(days=30) == {}
     bucket.add("rows", days=0, note="people has 0 rows, and had 100")
-    assert [*bucket.findings(days=30)] == ["the database: lost rows"]
+    assert list(bucket.findings(days=30)) == ["the database: lost rows"]
 
 
 def test_status_does_not_wait_for_an_unreachable_bucket(

@@ -312,7 +312,7 @@ def test_settings_only_keeps_the_running_commits_of_every_repository(stack: Fake
     failed = {"release": "badbad0", "services.web.build.commit": "2222222"}
     stack.edit({**failed, "environment.EMAIL_PORT": "2525"})
     assert deploy(stack, settings_only=True, yes=True) == 0
-    assert [*map(stack.running, failed)] == ["aaaaaaa", "1111111"]
+    assert list(map(stack.running, failed)) == ["aaaaaaa", "1111111"]
     assert stack.running("environment.EMAIL_PORT") == "2525"
     assert stack.is_as_its_file()
     with pytest.raises(typer.BadParameter):

@@ -74,7 +74,9 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_reported(
         assert cli.main(["logs", "api"]) == 1
     out, err = capsys.readouterr()
     assert [text.split(maxsplit=4)[4] for text in out.splitlines()] == [
-        *("first [secret]", "second", "third  [2J")
+        "first [secret]",
+        "second",
+        "third  [2J",
     ]
     assert "Could not read the log of api-2: failed to create" in err
 
@@ -209,6 +211,10 @@ def test_run_pod_is_the_services_pod_without_ports_probes_and_sidecars() -> None
     assert container.pop("args") == ["sh", "-c", "echo $$(date) $$$$"]
     assert container.items() <= own.items()
     assert own.keys() - container.keys() == {
-        *("ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe")
+        "ports",
+        "lifecycle",
+        "startupProbe",
+        "readinessProbe",
+        "livenessProbe",
     }
     assert spec["volumes"] == template["volumes"]

@@ -76,7 +76,7 @@ def test_asynq_tasks_are_moved_exactly_once_despite_interruptions(pair: Pair) ->
     assert new.execute("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
     assert new.execute("EVAL", READ, "1", TASK) == message
     assert 900 < int(new.execute("TTL", "asynq:{default}:unique:mail:")) <= 1000
-    assert {*new.execute("SMEMBERS", "asynq:queues").split()} == {"default", "low"}
+    assert set(new.execute("SMEMBERS", "asynq:queues").split()) == {"default", "low"}
     assert (old.execute("KEYS", "*"), source.waiting_tasks()) == ("", 0)
 
 

@@ -74,7 +74,7 @@ def result(own_kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 def test_each_workload_becomes_a_service(result: Result) -> None:
     services = result.settings.services
-    assert [*services] == ["shop", "celery", "identity", "invoices", "migrate"]
+    assert list(services) == ["shop", "celery", "identity", "invoices", "migrate"]
     assert str(services["shop"].image).startswith("ghcr.io/somebody/shop:2.1@sha256:")
     assert (services["shop"].port, services["shop"].replicas) == (8080, 2)
     assert services["identity"].hosts == (f"{HOST}/login",)
@@ -162,7 +162,7 @@ def test_settings_that_the_operator_removes_are_reported(result: Result) -> None
     }
     own = {"services": services, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
     lines = CoverageReport(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
-    assert {*lines} >= {
+    assert set(lines) >= {
         ("Deployment celery", "was skipped"),
         ("Deployment shop", "the variable SIGNING_KEY"),
         ("Deployment shop", "its value of LOG_LEVEL"),

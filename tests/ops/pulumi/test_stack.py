@@ -188,7 +188,7 @@ def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     old = [save_file(name, "") for name in ("Pulumi.prod.yaml", *["prod.log"] * 150)]
-    assert sum(file.exists() for file in {*old}) == 151
+    assert sum(file.exists() for file in set(old)) == 151
     for file in old:
         os.utime(file, (0, 0))
     save_file("prod.log", "")

@@ -29,7 +29,7 @@ class Contract:
         name = f"{call.method} {path.removeprefix(self._root)}"
         operation, body = self._operations.get(name, {}), json.loads(call.get_data() or "{}")
         sent = operation.get("sent", "")
-        faults = [*self._accepted_though_invalid(call, body, sent)] if sent else []
+        faults = list(self._accepted_though_invalid(call, body, sent)) if sent else []
         reply = self._original_respond(call)
         faults += self._compare(body, sent, "sent")
         if reply.status_code in operation:

@@ -107,9 +107,9 @@ def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
     assert len(history.revisions) == KEPT + 2
     assert history.is_full
     assert (
-        [*history.releases]
+        list(history.releases)
         == [target.number for target in history.targets]
-        == [*range(3, KEPT + 3)]
+        == list(range(3, KEPT + 3))
     )
 
 
@@ -403,7 +403,7 @@ def test_a_rollback_announces_that_it_reverts_a_targeted_change(
 ) -> None:
     plan = after({}, {"release": "bbbbbbb"}).plan(edited(FIRST, edit))
     targeted = Production(plan.targeted(TIME))
-    assert targeted.history.revisions[-1].changed == (*edit,)
+    assert targeted.history.revisions[-1].changed == tuple(edit)
     assert len(dangers(targeted.plan_rollback())) == count
     assert not dangers(targeted.run(targeted.plan(plan.settings.config)).plan_rollback())
 

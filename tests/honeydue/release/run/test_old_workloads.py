@@ -83,7 +83,7 @@ def test_a_renamed_singleton_stops_before_the_new_one_starts(cluster: Cluster) -
     assert names(cluster, Pod) == {"mailer", "clock"}, "one that runs replaces no other"
     stop_predecessors(cluster, "sender", "clock", singleton=True)
     running = cluster.all(Pod, labels={"old_workloads": None}, fields={"status.phase": "Running"})
-    assert [*map(label, running)] == ["clock"]
+    assert list(map(label, running)) == ["clock"]
 
 
 def test_a_singleton_that_is_pinned_to_a_lost_node_gets_no_successor(cluster: Cluster) -> None:

@@ -110,7 +110,7 @@ def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     steps = Steps()
     with pytest.raises(OpsError, match="needs a database backup or a migration first"):
         release(monkeypatch, steps, left_out)
-    assert not {"workloads-api", "workloads-worker"} & {*steps.done}
+    assert not {"workloads-api", "workloads-worker"} & set(steps.done)
 
 
 @pytest.mark.gate
@@ -140,7 +140,7 @@ def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Ch
         if new.inputs["spec"]["template"] != before.named(new.name).inputs["spec"]["template"]
     }
     changed.discard("redis-standby")  # It follows redis.
-    assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
+    assert set(Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts) == changed
 
 
 @pytest.mark.gate

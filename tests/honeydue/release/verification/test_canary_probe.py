@@ -38,7 +38,7 @@ def test_only_the_canarys_own_response_counts(
     assert bool(probe.pending) == (result != "served")
     rejected = probe.step(replace(trial, seconds=31))
     results = {"rejected": rejected, "served": probe.served, "unchecked": probe.unchecked}
-    assert [*filter(results.get, results)] == [result]
+    assert list(filter(results.get, results)) == [result]
 
 
 def test_all_paths_share_one_deadline() -> None:
