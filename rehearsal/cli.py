@@ -173,7 +173,8 @@ def alerts() -> None:
         pings = FakeHealthchecks(Home.current().clouds).pings(check)
         if not pings:
             print(f"{check}: no ping yet")
-        for ping in pings[-1:]:
+        else:
+            ping = pings[-1]
             state = "up" if ping.is_success else "DOWN"
             print(f"{check}: {state}, {time.time() - ping.time:.0f} s ago")
             print(indent(ping.text, "    "), end="\n\n")

@@ -74,8 +74,10 @@ def main(arguments: Sequence[str]) -> int:
             return down()
         case ["reset"]:
             return reset()
-        case [] | ["--images"]:
-            return run(["make", "rehearse", *(["IMAGES=1"] if arguments else [])])
+        case []:
+            return run(["make", "rehearse"])
+        case ["--images"]:
+            return run(["make", "rehearse", "IMAGES=1"])
     return run([*REHEARSAL, *arguments])
 
 
@@ -83,8 +85,10 @@ def run(command: Sequence[str]) -> int:
     """Run a command in the container and return its exit code."""
     images = "IMAGES=1" in command
     start(images, _checkouts(command) if images else ())
-    terminal = ["--tty", "--env=TERM"] if sys.stdin.isatty() and sys.stdout.isatty() else []
-    return docker("exec", "--interactive", *terminal, NAME, "sh", "-c", RUN, "sh", *command)
+    options = ["--interactive"]
+    if sys.stdin.isatty() and sys.stdout.isatty():
+        options += ["--tty", "--env=TERM"]
+    return docker("exec", *options, NAME, "sh", "-c", RUN, "sh", *command)
 
 
 def _checkouts(command: Sequence[str]) -> list[Path]:
@@ -115,14 +119,17 @@ def env() -> int:
     exported = dict(line.removeprefix("export ").split("=", 1) for line in lines)
     variables = " ".join(f"--env={name}" for name in ("TERM", *exported) if name != "PATH")
     for name in ("pulumi", "kubectl", "ops", "python", "python3"):
-        python = name.startswith("python")
-        text = SCRIPT.format(
+        first, program = "", name
+        if name.startswith("python"):
             # All other Python commands run on the host.
-            first=f'[ "$1 $2" = "-m ops" ] || exec {shlex.quote(sys.executable)} "$@"\n' * python,
+            first = f'[ "$1 $2" = "-m ops" ] || exec {shlex.quote(sys.executable)} "$@"\n'
+            program = shlex.quote(PYTHON)
+        text = SCRIPT.format(
+            first=first,
             repository=shlex.quote(str(REPOSITORY)),
             variables=f"{variables} --env=PATH={exported['PATH']}",
             name=NAME,
-            program=shlex.quote(PYTHON) if python else name,
+            program=program,
         )
         replace_file(SCRIPTS / name, text, 0o755)
     rest = [part for part in os.get_exec_path() if Path(part) != SCRIPTS]
@@ -168,13 +175,11 @@ def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
         volumes += [f"{folder}:{folder}:ro" for folder in checkouts]
         if cache := os.environ.get("HONEYDUE_REHEARSAL_CACHE"):
             volumes.append(f"{Path(cache).resolve()}:/root/.cache/honeydue-rehearsal")
-        code = docker(
-            *("run", "--detach", "--init", *network_options(), f"--name={NAME}"),
-            # BuildKit mounts file systems and creates cgroups for build steps.
-            *(["--privileged", "--cgroupns=host"] if images else []),
-            *(f"--volume={volume}" for volume in volumes),
-            *(f"--workdir={REPOSITORY}", IMAGE, "sleep", "infinity"),
-        )
+        options = ["--detach", "--init", *network_options(), f"--name={NAME}"]
+        if images:  # BuildKit mounts file systems and creates cgroups for build steps.
+            options += ["--privileged", "--cgroupns=host"]
+        options += [f"--volume={volume}" for volume in volumes]
+        code = docker("run", *options, f"--workdir={REPOSITORY}", IMAGE, "sleep", "infinity")
     if code:
         sys.exit(code)
 

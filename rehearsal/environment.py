@@ -23,8 +23,10 @@ def environment(home: Home) -> dict[str, str]:
     """Install and start the rehearsal if necessary, and return its environment variables."""
     serve.refuse_older(home)
     with waiting("Downloading or building Pulumi, Kubernetes and other tools (first run only)"):
-        more = binaries.IMAGES if images.is_on(home) else ()
-        pulumi.install(home, *binaries.PRODUCTION, *more)
+        if images.is_on(home):
+            pulumi.install(home, *binaries.PRODUCTION, *binaries.IMAGES)
+        else:
+            pulumi.install(home, *binaries.PRODUCTION)
     if not serve.serving(home):
         pulumi.install_plugins(home, variables(home))
     images.prepare(home)
@@ -92,4 +94,5 @@ def _without_proxy(home: Home) -> dict[str, str]:
         "127.0.0.0/8",
         serve.place(home).images,
     ]
-    return dict.fromkeys(("NO_PROXY", "no_proxy"), ",".join(dict.fromkeys(filter(None, hosts))))
+    no_proxy = ",".join(host for host in dict.fromkeys(hosts) if host)
+    return {"NO_PROXY": no_proxy, "no_proxy": no_proxy}

@@ -23,8 +23,10 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
         return "stopped the old cluster. To restart it: python -m rehearsal old"
     if what == "location":
         lost = lose_location(home, name or "nbg1")
+    elif what == "state":
+        lost = []
     else:
-        lost = [] if what == "state" else lose_servers(home, name)
+        lost = lose_servers(home, name)
     if what in ("state", "everything"):
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)
         lost.append(str(home.state))

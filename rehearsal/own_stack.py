@@ -170,15 +170,18 @@ class Copy:
 
     def _replace_variables(self) -> None:
         samples = self._sample["honeydue:environment"]
-        for setting in ("honeydue:environment", "honeydue:secrets") if self._has_the_preset else ():
-            required = [name for name in self._sample[setting] if not name.startswith("B2_")]
-            for name in required:
-                _section(self._config, setting).setdefault(name, PLACEHOLDER)
+        if self._has_the_preset:
+            for setting in ("honeydue:environment", "honeydue:secrets"):
+                required = [name for name in self._sample[setting] if not name.startswith("B2_")]
+                for name in required:
+                    _section(self._config, setting).setdefault(name, PLACEHOLDER)
         names = []
         for owner in (self._config, *_services(self._config).values()):
             variables = owner.get("environment") or owner.get("honeydue:environment")
-            for name in variables if isinstance(variables, dict) else ():
-                if variables and variables[name] == PLACEHOLDER:
+            if not isinstance(variables, dict):
+                continue
+            for name in variables:
+                if variables[name] == PLACEHOLDER:
                     variables[name] = samples.get(name, "made-up")
                     names.append(name)
         if names:
@@ -235,10 +238,12 @@ class Copy:
         """
         for name, service in _services(self._config).items():
             entries = service.get("middlewares")
-            for entry in list(entries) if isinstance(entries, list) else ():
-                if any({"forwardAuth", "plugin", "redis"} & set(part) for part in _sections(entry)):
-                    service["middlewares"].remove(entry)
-                    self.untried[f"Middleware of {name}"] = "it calls an external server"
+            if isinstance(entries, list):
+                for entry in list(entries):
+                    keys = {key for part in _sections(entry) for key in part}
+                    if keys & {"forwardAuth", "plugin", "redis"}:
+                        entries.remove(entry)
+                        self.untried[f"Middleware of {name}"] = "it calls an external server"
             for section in _sections(service):
                 if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
                     section["image"] = f"simulated@{section['image'].partition('@')[2]}"
@@ -317,7 +322,8 @@ def _named_secrets(service: Section, extended: Section) -> dict[str, str]:
                 named[str(value["secret"])] = key
     complete = {**extended, **service}
     generated = list(_section(complete, "database"))
-    generated += ["REDIS_URL", "REDIS_PASSWORD"] if "redis" in str(complete.get("calls")) else []
+    if "redis" in str(complete.get("calls")):
+        generated += ["REDIS_URL", "REDIS_PASSWORD"]
     return {name: kind for name, kind in named.items() if name not in generated}
 
 
@@ -361,5 +367,6 @@ def _sections(value: object) -> Iterator[Section]:
     if isinstance(value, dict):
         yield value
         value = list(value.values())
-    for part in value if isinstance(value, list) else ():
-        yield from _sections(part)
+    if isinstance(value, list):
+        for part in value:
+            yield from _sections(part)

@@ -78,8 +78,9 @@ class RedisPods:
         for name, line in scripts.items():
             replace_file(self._folder / address / name, f"#!/bin/sh\nexec {line}\n", 0o755)
         variables = {"PATH": f"{self._folder / address}:{path()}", "POD_IP": address}
-        shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as in the real image
-        command = [*shell, *(container.command or ["redis-server"]), *container.arguments]
+        command = [*(container.command or ["redis-server"]), *container.arguments]
+        if command[0] == "sh":
+            command.insert(0, "busybox")  # as in the real image
         for file in (Path(word) for word in command if word.endswith(".conf")):
             file.write_text(localize(file.read_text(), container.paths))
         return Program(command, variables, {PORT: (address, PORT)})

@@ -144,7 +144,8 @@ def stack(home: Home) -> str:
 
     This is `rehearsal`, or `rehearsal-<stack>` when rehearsing a copy of a real stack's config.
     """
-    return "-".join(filter(None, ("rehearsal", read(home).get("original"))))
+    original = read(home).get("original")
+    return f"rehearsal-{original}" if original else "rehearsal"
 
 
 def refuse_older(home: Home) -> None:

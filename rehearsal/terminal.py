@@ -33,9 +33,12 @@ class Progress:
     def show(self, text: str, done: int = 0, total: int = 0) -> None:
         """Show a transient status line on a terminal, with a progress bar if `total` is set."""
         if self._main_loop.console.is_interactive:
-            bar = [ProgressBar(total=total, completed=done, width=20)] if total else []
+            label = Text(self.line(text), no_wrap=True, overflow="ellipsis")
             grid = Table.grid(padding=(0, 2))
-            grid.add_row(Text(self.line(text), no_wrap=True, overflow="ellipsis"), *bar)
+            if total:
+                grid.add_row(label, ProgressBar(total=total, completed=done, width=20))
+            else:
+                grid.add_row(label)
             self._main_loop.update(grid)
             self._main_loop.start(refresh=True)
 

@@ -55,7 +55,9 @@ def imports(part: str) -> set[tuple[str, str]]:
 )
 def test_a_package_imports_only_its_own_dependencies(part: str, may: set[str]) -> None:
     packages = {name for _, name in imports("honeydue") if name.startswith("pulumi_")}
-    allowed = may | sys.stdlib_module_names | (packages if "pulumi" in may else set())
+    allowed = may | sys.stdlib_module_names
+    if "pulumi" in may:
+        allowed |= packages
     assert [use for use in imports(part) if use[1] not in allowed] == []
 
 

@@ -49,7 +49,10 @@ def arguments(page: Path, program: str) -> Iterator[list[str]]:
 @EVERY
 def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, REPOSITORY))
-    for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
+    for words in arguments(page, r"(?:^|[ /])ops"):
+        if not words:
+            continue
+        name = words.pop(0)
         if name.startswith("-") or set(words) & set(cli.HELP):
             continue
         assert name in cli.COMMANDS, name
@@ -76,8 +79,8 @@ def test_every_command_in_a_message_exists(folder: str) -> None:
 @EVERY
 def test_the_rehearsal_accepts_every_documented_command(page: Path) -> None:
     top: Any = typer.main.get_command(app)
-    for words in filter(None, arguments(page, "python -m rehearsal")):
-        if "--help" not in words:
+    for words in arguments(page, "python -m rehearsal"):
+        if words and "--help" not in words:
             command = top if words[0].startswith("-") else top.commands[words.pop(0)]
             command.make_context("rehearsal", words)  # raises on unknown arguments
 

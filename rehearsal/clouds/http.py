@@ -138,12 +138,12 @@ class Reply(Response):
     """
 
     def __init__(self, body: Any = None, status: int = 200) -> None:
-        is_text = isinstance(body, str)
-        super().__init__(
-            "" if body is None else body if is_text else json.dumps(body),
-            204 if body is None else status,
-            content_type="text/plain" if is_text else "application/json",
-        )
+        if body is None:
+            super().__init__("", 204, content_type="application/json")
+        elif isinstance(body, str):
+            super().__init__(body, status, content_type="text/plain")
+        else:
+            super().__init__(json.dumps(body), status, content_type="application/json")
 
 
 class Dialect(Protocol):

@@ -119,12 +119,15 @@ def self_signed(name: str, *, ca: bool) -> tuple[bytes, bytes]:
     """Return a self-signed certificate and its key, both as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
+    uses = ["digital_signature"]
+    if ca:
+        uses += ["key_cert_sign", "crl_sign"]
     certificate = sign(
         key,
         key.public_key(),
         subject=x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]),
         lifetime=(now - timedelta(minutes=5), now + timedelta(days=3650)),
-        uses=["digital_signature", *(["key_cert_sign", "crl_sign"] if ca else [])],
+        uses=uses,
         hosts=["rehearsal"],
     )
     return certificate.public_bytes(Encoding.PEM), _pem(key)

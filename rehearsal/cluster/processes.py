@@ -139,7 +139,9 @@ def listens(port: int) -> bool:
 
 
 def refuse_taken(*ports: int) -> None:
-    for port in filter(listens, ports):
+    for port in ports:
+        if not listens(port):
+            continue
         raise RehearsalError(
             f"port {port} on 127.0.0.1, which this rehearsal needs, is already in use\n"
             f"  fix: stop the process that uses it (`ss -ltnp 'sport = :{port}'` shows it)"

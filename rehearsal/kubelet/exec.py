@@ -38,7 +38,7 @@ def run(
         command, env=environment,
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
     )  # fmt: skip
-    names = ["error", *(["stdin"] if stdin else []), "stdout", "stderr"]
+    names = ["error", "stdin", "stdout", "stderr"] if stdin else ["error", "stdout", "stderr"]
     outputs = {process.stdout: "stdout", process.stderr: "stderr"}
     _connect(client, names, process.stdin, outputs, process.wait)
 

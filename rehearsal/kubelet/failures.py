@@ -38,7 +38,9 @@ class ImageFault:
 
 def failure_of(home: Home, image: str) -> ImageFault:
     file = home.clouds / "images" / f"{image.partition('@')[2]}.failure"
-    match file.read_text().split() if file.exists() else []:
+    if not file.exists():
+        return ImageFault()
+    match file.read_text().split():
         case ["panic(", *_]:
             return ImageFault("crashes")
         case ["rehearsal:", kind, *seconds]:

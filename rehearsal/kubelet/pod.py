@@ -157,9 +157,11 @@ class Pod:
             other for other in (*self._beside, *self._first) if other.spec["name"] == name
         )
         # During a restart backoff, the current instance is the one that has exited.
-        before = previous and "waiting" not in container.state
+        attempt = container.restarts
+        if previous and "waiting" not in container.state:
+            attempt -= 1
         runs = "running" in container.state and not self._gone
-        return self._log(container, container.restarts - before), runs
+        return self._log(container, attempt), runs
 
     # --- lifecycle ---
 
@@ -185,8 +187,8 @@ class Pod:
             if container.spec.get("restartPolicy") == "Always":  # Sidecars run nothing here.
                 self._log(container, container.restarts).touch()
                 container.becomes({"running": {"startedAt": now()}}, started=True, ready=True)
-            else:
-                code = code or self._until_done(container, failure)
+            elif not code:
+                code = self._until_done(container, failure)
         self._phase = "Failed" if code else "Succeeded"
         self._wait()
 
@@ -240,10 +242,14 @@ class Pod:
             at = program.ports[named.get(port, port)]
             self._wait(probe.get("initialDelaySeconds", 0))
         while (code := self._process.poll()) is None:
-            ready = container.ready or "httpGet" not in probe or is_responding(*at, path)
-            ready = container.ready or (
-                self._succeeds(probe["exec"], 3) if "exec" in probe else ready
-            )
+            if container.ready:
+                ready = True
+            elif "httpGet" in probe:
+                ready = is_responding(*at, path)
+            elif "exec" in probe:
+                ready = self._succeeds(probe["exec"], 3)
+            else:
+                ready = True
             container.becomes(runs, started=True, ready=ready)
             self._wait(STEADY_SECONDS if ready and not self._is_job else POLL_SECONDS)
         self._process = None
@@ -315,10 +321,12 @@ class Pod:
         self.environment |= {**resolved.environment, **program.environment}
         self.console = console = Console(self._log(container, container.restarts), container.spec)
         streams: dict[str, Any] = console.streams
-        session = ["setsid", "--ctty"] if console.is_terminal else []
+        command = program.command
+        if console.is_terminal:
+            command = ["setsid", "--ctty", *command]
         self._process = subprocess.Popen(
-            dying_with_parent([*session, *program.command]),
-            env=self.environment, cwd=self.folder, start_new_session=not session, **streams,
+            dying_with_parent(command), env=self.environment, cwd=self.folder,
+            start_new_session=not console.is_terminal, **streams,
         )  # fmt: skip
         console.begin()
         return program
@@ -449,10 +457,13 @@ class Pod:
 
 def _image_id(image: str, home: Home) -> str:
     """Return the image reference with a digest, resolving tags in the fake registry."""
-    name, _, tag = image.partition("@")[0].rpartition(":")
+    if "@" in image:
+        return image
+    name, _, tag = image.rpartition(":")
     known = home.clouds / "images" / image_name(image) / tag
-    dummy = f"sha256:{hashlib.sha256(image.encode()).hexdigest()}"
-    return image if "@" in image else f"{name}@{known.read_text() if known.is_file() else dummy}"
+    if known.is_file():
+        return f"{name}@{known.read_text()}"
+    return f"{name}@sha256:{hashlib.sha256(image.encode()).hexdigest()}"
 
 
 def path_of(namespace: str, name: str) -> str:

@@ -50,8 +50,9 @@ class HetznerApi:
             *response.get("actions", ()),
             *response.get("next_actions", ()),
         )
-        for action in filter(None, started):
-            BoundAction(self._client.actions, action).wait_until_finished()
+        for action in started:
+            if action:
+                BoundAction(self._client.actions, action).wait_until_finished()
 
 
 @dataclass(frozen=True)
@@ -164,7 +165,7 @@ class Server(HetznerObject):
         public, group = record["public_net"], record["placement_group"]
         return super().properties(record) | {
             "firewallIds": [firewall["id"] for firewall in public["firewalls"]],
-            "placementGroupId": group and group["id"],
+            "placementGroupId": group["id"] if group else None,
             "networks": [
                 {
                     "networkId": attachment["network"],

@@ -135,8 +135,9 @@ class KubernetesProvider(Provider):
         query = {
             "fieldManager": _annotation(inputs, "patchFieldManager") or "pulumi-kubernetes",
             "force": _annotation(inputs, "patchForce") or "false",
-            **({"dryRun": "All"} if is_preview else {}),
         }
+        if is_preview:
+            query["dryRun"] = "All"
         return dict(self._reach().call("PATCH", f"{path}?{urlencode(query)}", inputs, APPLY))
 
     def _try(self, step: Step) -> None:

@@ -13,9 +13,11 @@ from rehearsal.tools import binaries, pulumi
 try:
     with waiting("Downloading or building the test tools (first run only)"):
         wants_all = "all" in sys.argv
-        more = (*binaries.IMAGES, *binaries.TESTS) if wants_all else ()
         home = Home.current()
-        pulumi.install(home, *binaries.PRODUCTION, *more)
+        if wants_all:
+            pulumi.install(home, *binaries.PRODUCTION, *binaries.IMAGES, *binaries.TESTS)
+        else:
+            pulumi.install(home, *binaries.PRODUCTION)
         pulumi.install_plugins(home, variables(home), build=wants_all)
 except RehearsalError as error:
     sys.exit(f"error: {error}")

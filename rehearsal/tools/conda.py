@@ -61,9 +61,10 @@ class Packages(Part):
                 "  fix: check the network, then rerun the command"
             )
         try:
-            records = (
-                [*map(_record, self._locked())] if is_x86 else _solve(self.specs, "linux-aarch64")
-            )
+            if is_x86:
+                records = [_record(line) for line in self._locked()]
+            else:
+                records = _solve(self.specs, "linux-aarch64")
             _install(records, self.folder / "packages")
         except Exception as error:  # The library's errors have no common class.
             raise RehearsalError(

@@ -107,8 +107,10 @@ def describe(home: Home) -> dict[str, str]:
             source = _plugin(home, package).with_name(BUILT_FROM)
             version = f"{source.read_text()} (built)" if source.exists() else f"v{_sdk(package)}"
             official.append(f"{package} {version}")
-    has_its_host = (PULUMI.bin / "pulumi-language-python").exists()
-    (official if has_its_host else faked).append("the Python host")
+    if (PULUMI.bin / "pulumi-language-python").exists():
+        official.append("the Python host")
+    else:
+        faked.append("the Python host")
     return {"Official": ", ".join(official), "Fake": ", ".join(faked)}
 
 

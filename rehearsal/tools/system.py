@@ -66,7 +66,8 @@ def install(packages: Sequence[str]) -> None:
                 step, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
                 stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, check=False,
             )  # fmt: skip
-            why = "".join(f"  {line}\n" for line in done.stderr.splitlines()[-1:])
+            errors = done.stderr.splitlines()
+            why = f"  {errors[-1]}\n" if errors else ""
         if done.returncode == 0:
             return
     sys.exit(

@@ -35,8 +35,10 @@ def _object(**fields: str | Schema) -> Schema:
     """
     properties: Schema = {}
     for key, value in fields.items():
-        is_a_type = isinstance(value, str)
-        properties |= dict.fromkeys(str(value).split(), _TYPES[key]) if is_a_type else {key: value}
+        if isinstance(value, str):
+            properties |= dict.fromkeys(value.split(), _TYPES[key])
+        else:
+            properties[key] = value
     return {"type": "object", "properties": properties}
 
 

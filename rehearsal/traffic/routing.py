@@ -59,9 +59,9 @@ class Routing:
         alerts = healthchecks.FakeHealthchecks(home.clouds)
 
         def internet(environ: Any, start: Any) -> Any:
-            return (alerts if environ.get("HTTP_HOST") == healthchecks.HOST else edge)(
-                environ, start
-            )
+            if environ.get("HTTP_HOST") == healthchecks.HOST:
+                return alerts(environ, start)
+            return edge(environ, start)
 
         self._listener = Listener(internet, port=port, tls=tls).start()
         host, browser_port = place(home).browser

@@ -38,8 +38,11 @@ def _command(
     yield f"{heading} {name}"
     yield f"```text\nUsage: {name} {' '.join(command.collect_usage_pieces(context))}\n```"
     yield from _paragraphs(command.help)
-    records = filter(None, (parameter.get_help_record(context) for parameter in command.params))
-    rows = ((f"`{usage}`", description) for usage, description in records)
+    rows = []
+    for parameter in command.params:
+        if record := parameter.get_help_record(context):
+            usage, description = record
+            rows.append((f"`{usage}`", description))
     yield table(("Argument or option", "Description"), rows)
     if not children:  # The epilog of `ops` itself lists the exit codes.
         yield from _paragraphs(command.epilog)

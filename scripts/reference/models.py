@@ -62,7 +62,10 @@ def unwrap(annotation: Any) -> tuple[Any, list[Any]]:
     if origin is Annotated or (origin in UNIONS and len(arguments) == 1):
         kind, metadata = unwrap(arguments[0])
         for item in arguments[1:]:
-            metadata += item.metadata if isinstance(item, FieldInfo) else [item]
+            if isinstance(item, FieldInfo):
+                metadata += item.metadata
+            else:
+                metadata.append(item)
         return kind, metadata
     return (ServiceConfig if annotation is Service else annotation), []
 

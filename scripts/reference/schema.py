@@ -110,8 +110,12 @@ def _value(annotation: Any, path: str) -> Schema:
 def _collection(kind: Any, path: str) -> Schema:
     first, *rest = get_args(Words if path.endswith(".healthcheck") else kind)
     if get_origin(kind) is tuple:
-        return {"type": "array", "items": _value(first, path)} | ({} if rest else {"maxItems": 1})
-    schema = {"type": "object", "additionalProperties": rest[0] is Any or _value(rest[0], path)}
+        array: Schema = {"type": "array", "items": _value(first, path)}
+        if not rest:
+            array["maxItems"] = 1
+        return array
+    values = True if rest[0] is Any else _value(rest[0], path)
+    schema = {"type": "object", "additionalProperties": values}
     names = _constraints(unwrap(first)[1])
     return schema | {"propertyNames": names} if names else schema
 

@@ -18,7 +18,8 @@ def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str
     """Return the latest ping as soon as it contains these words."""
     healthchecks, started_at = FakeHealthchecks(Home(operator.home).clouds), time.time()
     while True:
-        text = "".join(ping.text for ping in healthchecks.pings(check)[-1:])
+        pings = healthchecks.pings(check)
+        text = pings[-1].text if pings else ""
         if all(word in text for word in words):
             print(f"after {time.time() - started_at:.0f} s: {text}")
             return text

@@ -90,10 +90,8 @@ class Checked(World):
 
     @property
     def intended(self) -> Values:
-        return [
-            self.deployed,
-            *(release for release in self.rollbacks if release not in self.failed),
-        ][-1]
+        usable = [release for release in self.rollbacks if release not in self.failed]
+        return usable[-1] if usable else self.deployed
 
     @property
     def cannot_restore(self) -> bool:
@@ -245,10 +243,12 @@ def record(world: Checked, run: Run, new: Values) -> None:
         world.used, world.passed, world.live = (*world.used, new), (*world.passed, new), 1
         world.tried = world.rollbacks = world.suspects = ()
         world.rolled_back -= {new[COMMIT]}
-        world.commits += () if run.plan.target else (new[COMMIT],)
+        if not run.plan.target:
+            world.commits += (new[COMMIT],)
     elif deploys:
         world.tried += (new,)
-        world.suspects += () if run.end == "times out" else (new[COMMIT],)
+        if run.end != "times out":
+            world.suspects += (new[COMMIT],)
     if run.end == "fails halfway" and deploys:
         world.used, world.live = (*world.used, new), world.live + 1
     if run.end.startswith("fails"):
@@ -284,13 +284,10 @@ def check_history(before: Checked, after: Checked) -> None:
 def follow_advice(start: Checked) -> None:
     """Follow the first step until production is healthy, or the operator must decide."""
     world = start.copy()
-    printed = (
-        re.findall(r"(?m)^  fix: (ops (?:rollback|repair|rebuild))$", start.last.text)
-        if start.last
-        else []
-    )
-    for line in printed[-1:] if start.clone == "laptop" and start.has_servers else ():
-        take(start.copy(), Step("", line), is_first=True)
+    if start.last and start.clone == "laptop" and start.has_servers:
+        printed = re.findall(r"(?m)^  fix: (ops (?:rollback|repair|rebuild))$", start.last.text)
+        if printed:
+            take(start.copy(), Step("", printed[-1]), is_first=True)
     for _ in range(6):
         tracks = world.tracks()
         check_tracks(world, tracks)
@@ -336,9 +333,8 @@ def take(world: Checked, step: Step, *, is_first: bool) -> None:
     assert started or not result.code, f"9: `{step.command}` was refused:\n{result.text}"
     if not is_first:
         return
-    assert not any(release in failed for release in started[:1]), (
-        "9: it deploys a release that has failed"
-    )
+    if started:
+        assert started[0] not in failed, "9: it deploys a release that has failed"
     assert not any("crashes" in str(world.flaws.get(release[COMMIT])) for release in started), (
         "9: a bad commit"
     )
@@ -411,7 +407,8 @@ def new_values(world: Checked, paths: Sequence[str], flaw: Flaw | None, clone: s
 
 def up(world: Checked, *paths: str, flaw: Flaw | None = None) -> None:
     world.edit(new_values(world, paths, flaw, "laptop"))
-    world.edit({COMMIT: world.head} if COMMIT in paths else {})
+    if COMMIT in paths:
+        world.edit({COMMIT: world.head})
     world.run("pulumi up")
 
 

@@ -46,7 +46,9 @@ class Project:
     def declare(self, version: str, *, starts: bool = True, skip_await: bool = False) -> None:
         labels = {"app": "trial"}
         container = {"name": "a", "image": "trial", "env": [{"name": "VERSION", "value": version}]}
-        pod = {"containers": [container], **({} if starts else {"nodeSelector": {"no": "node"}})}
+        pod: dict[str, object] = {"containers": [container]}
+        if not starts:
+            pod["nodeSelector"] = {"no": "node"}
         template = {"metadata": {"labels": labels}, "spec": pod}
         annotations = {"pulumi.com/skipAwait": json.dumps(skip_await)}
         fields = {

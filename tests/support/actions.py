@@ -62,8 +62,9 @@ def paste(operator: Operator, pattern: str, text: str) -> str:
     output = ""
     for command in " && ".join(commands).split(" && "):
         words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
-        prompts = command.startswith(("ops", "pulumi up"))
-        output += output_of(operator, *words, *(["--yes"] if prompts else []))
+        if command.startswith(("ops", "pulumi up")):
+            words.append("--yes")
+        output += output_of(operator, *words)
     return output
 
 

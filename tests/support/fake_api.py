@@ -296,7 +296,9 @@ def _labels(item: Manifest) -> dict[str, str]:
 def _selects(request: httpx2.Request, item: Manifest) -> bool:
     fields = {"spec.nodeName": item.get("spec", {}).get("nodeName"), "reason": item.get("reason")}
     for selector, values in (("labelSelector", _labels(item)), ("fieldSelector", fields)):
-        for term in filter(None, request.url.params.get(selector, "").split(",")):
+        for term in request.url.params.get(selector, "").split(","):
+            if not term:
+                continue
             assert re.fullmatch(r"[\w./-]+(=[\w.-]*)?", term), f"not implemented: {term}"
             name, equals, value = term.partition("=")
             if name not in values or (equals and values[name] != value):

@@ -70,7 +70,9 @@ def _completed(kind: Any, given: Any) -> Any:
 
 def node(name: str, *, manager: bool = True) -> dict[str, Any]:
     number = name.rpartition("-")[2]
-    conditions = {"Ready": "True"} | ({"EtcdIsVoter": "True"} if manager else {})
+    conditions = {"Ready": "True"}
+    if manager:
+        conditions["EtcdIsVoter"] = "True"
     return {
         "metadata": {"name": name, "labels": {ETCD: "true"} if manager else {}},
         "status": {
@@ -165,7 +167,12 @@ class FakeCluster(Cluster):
             return self._listed_pods(parse_qs(url.query))
         if kind != "pods" and name != "eviction":
             return self._other(method, kind, name, body, listed=method == "GET" and name in KINDS)
-        gone = name if method == "DELETE" else kind if self.evictable(kind) else ""
+        if method == "DELETE":
+            gone = name
+        elif self.evictable(kind):
+            gone = kind
+        else:
+            return _ok()
         self.pods = [pod for pod in self.pods if pod["metadata"]["name"] != gone]
         return _ok()
 
@@ -182,9 +189,10 @@ class FakeCluster(Cluster):
             "metadata", {}
         ).get("uid"):
             return Response(409, '{"message": "Precondition failed"}')
-        stored = (self.others.pop if method == "DELETE" else self.others.get)(
-            f"{kind}/{name}", None
-        )
+        if method == "DELETE":
+            stored = self.others.pop(f"{kind}/{name}", None)
+        else:
+            stored = self.others.get(f"{kind}/{name}")
         if stored is None:
             return Response(404, "")
         if method == "PATCH" and "data" in body:

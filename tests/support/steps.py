@@ -25,13 +25,21 @@ class Steps:
         self.done.append(step)
         return []
 
+    def _back_up(self) -> str:
+        self.note("backup")
+        return "1234abcd"
+
+    def _observe(self) -> str:
+        self.note("observation")
+        return ""
+
     def _roll_out(self, name: str) -> Deployment:
         self.note(f"{name} is ready")
         return typed(Deployment, {})
 
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         replacements = {
-            "application.database_runs.back_up": lambda *_: self.note("backup") or "1234abcd",
+            "application.database_runs.back_up": lambda *_: self._back_up(),
             "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
             "application.rollout.wait": lambda _, name, *__: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
@@ -43,9 +51,7 @@ class Steps:
                 f"canary of {canary.service.name}"
             ),
             "diagnostics.traffic.read": lambda *_: AccessLog(self.note("baseline"), True),
-            "release.verification.observation.Verification.finish": lambda *_: (
-                self.note("observation") or ""
-            ),
+            "release.verification.observation.Verification.finish": lambda *_: self._observe(),
             "release.run.old_workloads.stop_predecessors": lambda _, service, *__: self.note(
                 f"room for {service.name}"
             ),

@@ -164,7 +164,8 @@ class World:
 
     def commit(self, flaw: Flaw | None = None) -> str:
         self.head = f"a{int(self.head[1:]) + 1:06}"
-        self.flaws |= {self.head: flaw} if flaw else {}
+        if flaw:
+            self.flaws[self.head] = flaw
         return self.head
 
     def run(self, line: str, clone: str = "laptop") -> Result:

@@ -102,16 +102,23 @@ def actions(call: Call) -> list[Record]:
 
 def _action(stored: Record, now: float) -> Record:
     done = now >= stored["ends"]
-    failed = done and stored["fails"]
+    if not done:
+        status = "running"
+    elif stored["fails"]:
+        status = "error"
+    else:
+        status = "success"
     return {
         "id": stored["id"],
         "command": stored["command"],
-        "status": "error" if failed else "success" if done else "running",
+        "status": status,
         "progress": 100 if done else 0,
         "started": stored["started"],
         "finished": timestamp(stored["ends"]) if done else None,
         "resources": stored["resources"],
-        "error": {"code": "action_failed", "message": "Action failed"} if failed else None,
+        "error": {"code": "action_failed", "message": "Action failed"}
+        if status == "error"
+        else None,
     }
 
 
@@ -241,9 +248,9 @@ class Cloud:
             id=server["id"],
             name=server["name"],
             user_data=server["user_data"],
-            public_ipv4=address and address["ip"],
-            private_ipv4=private and private["ip"],
-            network_id=private and private["network"],
+            public_ipv4=address["ip"] if address else None,
+            private_ipv4=private["ip"] if private else None,
+            network_id=private["network"] if private else None,
             cores=server_type["cores"],
             memory_gb=server_type["memory"],
             disk_gb=server["primary_disk_size"],
@@ -263,8 +270,8 @@ class Cloud:
 
 
 def _refuse_unknown(changes: Mapping[str, Any], known: Record) -> None:
-    for name in changes.keys() - known.keys():
-        raise invalid(name, UNKNOWN_FIELD)
+    if unknown := changes.keys() - known.keys():
+        raise invalid(unknown.pop(), UNKNOWN_FIELD)
 
 
 def _describe(state: State, kind: str, record: Record, **changes: Any) -> None:

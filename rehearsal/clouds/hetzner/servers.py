@@ -46,7 +46,10 @@ def _shown(call: Call, server: Record) -> Record:
     public: Record = {"floating_ips": []}
     for version, no_name in (("ipv4", ""), ("ipv6", [])):  # of the type that clients want
         address = state["primary_ips"].get(str(server[version]))
-        public[version] = address and {
+        if not address:
+            public[version] = None
+            continue
+        public[version] = {
             "id": address["id"],
             "ip": address["ip"],
             "blocked": False,
@@ -61,7 +64,7 @@ def _shown(call: Call, server: Record) -> Record:
         **dict.fromkeys(("iso", "backup_window")),
         **dict.fromkeys(("outgoing_traffic", "ingoing_traffic", "included_traffic"), 0),
         "server_type": pick(server_types(state["sold_out"]), server["server_type"], ""),
-        "placement_group": group and _with_servers(call, group),
+        "placement_group": _with_servers(call, group) if group else None,
     }
 
 
@@ -168,10 +171,12 @@ def declare(cloud: Cloud) -> None:
         refusal = refusals.pop(server["name"], "")
         if refusal == "early":
             raise refuse("resource_unavailable", "error during placement")
-        action, *following = (
-            cloud.act(call, command, {"server": server}, fails=bool(refusal))
-            for command in (["create_server", "start_server"] if start else ["create_server"])
-        )
+        action = cloud.act(call, "create_server", {"server": server}, fails=bool(refusal))
+        following = []
+        if start:
+            following.append(
+                cloud.act(call, "start_server", {"server": server}, fails=bool(refusal))
+            )
         if refusal:
             _delete_own_addresses(call, server)
             del call.state["servers"][str(server["id"])]
@@ -259,7 +264,9 @@ def declare(cloud: Cloud) -> None:
 
 
 def _selected(offers: Sequence[Record], name: str, field: str) -> list[str]:
-    return [offer["name"] for offer in (offers if name == "all" else [pick(offers, name, field)])]
+    if name == "all":
+        return [offer["name"] for offer in offers]
+    return [pick(offers, name, field)["name"]]
 
 
 def _declare_related_resources(cloud: Cloud) -> None:

@@ -56,7 +56,7 @@ class World:
     def __init__(self) -> None:
         self.now = START
         self.log: list[tuple[datetime, int]] = []
-        self.alerts = {True: Alert(), False: Alert()}
+        self.urgent_alert, self.warning_alert = Alert(), Alert()
         self.heal()
 
     def heal(self) -> None:
@@ -93,7 +93,8 @@ class World:
             self.log += [(self.now, self.status)] * 30
             found = Monitor(CONFIG, self.get).problems(self.now)
             own = [problem for problem in found if problem.urgent == urgent]
-            pings += self.alerts[urgent].pings(own, {problem.hides for problem in found})
+            alert = self.urgent_alert if urgent else self.warning_alert
+            pings += alert.pings(own, {problem.hides for problem in found})
         return ["" if is_success else text for is_success, text in pings]
 
 
@@ -206,7 +207,7 @@ def test_invariant_17_a_failed_measurement_resolves_no_alert(
     errors(world)
     assert world.after(3)[-1]
     if restarts:
-        world.alerts[True] = Alert()
+        world.urgent_alert = Alert()
     for broken, error in rounds:
         with mock.patch.object(world, "get", partial(get, broken, error)):
             assert world.after(1)[-1:] != [""]

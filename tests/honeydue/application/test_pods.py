@@ -174,8 +174,10 @@ def test_two_nodes_are_enough_for_a_release() -> None:
     cpu, memory = 350, 474
     for name, workload in workloads().items():
         spec = workload.inputs["spec"]
+        pods = spec["replicas"]
         # Redis has finished its rollout before its standby and the services begin theirs.
-        pods = spec["replicas"] + (spec["strategy"]["type"] == "RollingUpdate" and name != "redis")
+        if spec["strategy"]["type"] == "RollingUpdate" and name != "redis":
+            pods += 1
         for container in pod(workload)["containers"]:
             requests, limits = (container["resources"][key] for key in ("requests", "limits"))
             assert limits == {"memory": requests["memory"]}, "no pod is throttled, or evicted"

@@ -43,7 +43,8 @@ def paths(value: Any, path: str = "") -> Iterator[str]:
     if path:
         yield path
     if isinstance(value, dict | list):
-        for key, part in value.items() if isinstance(value, dict) else enumerate(value):
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for key, part in children:
             yield from paths(part, f"{path}.{key}" if path else str(key))
 
 

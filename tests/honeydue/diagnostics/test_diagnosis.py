@@ -147,10 +147,10 @@ def test_each_diagnosis_matches_the_golden_file() -> None:
             plural = f"{item['kind'].lower()}s"
             kinds.setdefault(plural.replace("sets", "_sets"), []).append(typed(KINDS[plural], item))
         findings = diagnose(Objects(**kinds), NOW)
-        texts = [
-            f"{explain(finding)}\n    kind   {finding.kind.name}"
-            + finding.permanent * "\n    for good"
-            for finding in findings
-        ]
+        texts = []
+        for finding in findings:
+            texts.append(f"{explain(finding)}\n    kind   {finding.kind.name}")
+            if finding.permanent:
+                texts.append("    for good")
         parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

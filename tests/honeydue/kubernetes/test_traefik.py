@@ -307,10 +307,10 @@ def classify(folder: Path, traefik: Traefik, cases: list[Case]) -> list[str]:
     with ThreadPoolExecutor(len(cases)) as pool:
         list(pool.map(send, range(len(cases)), cases))
     soon(lambda: log.read_text().count("/script/") == len(cases))
-    found = {
-        request.path.rpartition("/")[2]: request.outcome + " stream" * request.is_stream
-        for request in read_access_log(log.read_text())
-    }
+    found: dict[str, str] = {}
+    for request in read_access_log(log.read_text()):
+        outcome = f"{request.outcome} stream" if request.is_stream else request.outcome
+        found[request.path.rpartition("/")[2]] = outcome
     return [found.get(str(number), "omitted") for number in range(len(cases))]
 
 

@@ -80,7 +80,10 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
                 fixture.events.append(f"{name} takes pods")
             if serves or name not in without_users:
                 fixture.events.append(f"{name} {'has' if serves else 'loses'} its users")
-            (without_users.discard if serves else without_users.add)(name)
+            if serves:
+                without_users.discard(name)
+            else:
+                without_users.add(name)
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))

@@ -44,7 +44,8 @@ class Contract:
 
     def _compare(self, value: Any, shape: str, where: str) -> Iterator[str]:
         fields = re.findall(r"(\w+)(\??)=?(\w*)", shape)
-        for item in value if isinstance(value, list) else [value]:
+        items = value if isinstance(value, list) else [value]
+        for item in items:
             for name in item.keys() - {name for name, _, _ in fields}:
                 yield f"{where}.{name} is unknown"
             for name, optional, inner in fields:

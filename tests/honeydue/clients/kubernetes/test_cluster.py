@@ -87,7 +87,7 @@ def test_etcd_keeps_a_majority(
             f"honeydue-{i}",
             manager=True,
             ready=i not in unhealthy,
-            problem="no response" * (i in unhealthy),
+            problem="no response" if i in unhealthy else "",
         )
         for i in range(1, managers + 1)
     }

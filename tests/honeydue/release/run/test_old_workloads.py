@@ -168,9 +168,13 @@ def test_a_policy_and_a_callee_are_kept_until_the_last_old_pod_exits(
     job.metadata = ObjectMeta(name="job", uid="job", labels=labels("caller.run"))
     filled(job.spec).restartPolicy = "Never"
     listed = cluster.all
-    monkeypatch.setattr(
-        cluster, "all", lambda kind, **by: listed(kind, **by) + (jobs if kind is Pod else [])
-    )
+
+    def with_jobs(kind: Any, **by: Any) -> Any:
+        if kind is Pod:
+            return listed(kind, **by) + jobs
+        return listed(kind, **by)
+
+    monkeypatch.setattr(cluster, "all", with_jobs)
     lines: list[str] = []
     with ThreadPoolExecutor() as pool:
         retired = pool.submit(old_workloads.retire, cluster, removed, {}, lines.append)

@@ -37,8 +37,9 @@ def test_only_the_canarys_own_response_counts(
     assert not probe.step(trial)
     assert bool(probe.pending) == (result != "served")
     rejected = probe.step(replace(trial, seconds=31))
-    results = {"rejected": rejected, "served": probe.served, "unchecked": probe.unchecked}
-    assert list(filter(results.get, results)) == [result]
+    assert bool(rejected) == (result == "rejected")
+    assert bool(probe.served) == (result == "served")
+    assert bool(probe.unchecked) == (result == "unchecked")
 
 
 def test_all_paths_share_one_deadline() -> None:

@@ -100,7 +100,7 @@ class World:
                 )
 
     def access_log(self, _: object, seconds: float) -> AccessLog:
-        requests = list(self._requests(seconds)) * self.has_a_log
+        requests = list(self._requests(seconds)) if self.has_a_log else []
         return AccessLog(requests, self.has_a_log, self.has_a_log)
 
 
