@@ -54,18 +54,6 @@ class FakeRegistry:
         if not login or (login.token not in enough and not self._takes_passwords):
             challenge = f'Bearer realm="{request.host_url}token",service="rehearsal"'
             return Response(status=401, headers={"WWW-Authenticate": challenge})
-        return self._serve(request)
-
-    def _is_public(self, request: Request) -> bool:
-        """Return whether this is a HEAD request, by digest, for an image never pushed here.
-
-        The fake treats such an image as a public third-party one, and reports that it exists.
-        """
-        repository, _, digest = request.path.partition("/manifests/sha256:")
-        is_own = (self._folder / repository.rpartition("/")[2]).exists()
-        return request.method == "HEAD" and bool(digest) and not is_own
-
-    def _serve(self, request: Request) -> Response:
         match request.path.split("/")[1:]:
             case ["v2", ""]:
                 return Response("{}")
@@ -82,6 +70,15 @@ class FakeRegistry:
                 if matching:
                     return Response(headers={"Docker-Content-Digest": tags[matching[0]]})
         return Response(status=404)
+
+    def _is_public(self, request: Request) -> bool:
+        """Return whether this is a HEAD request, by digest, for an image never pushed here.
+
+        The fake treats such an image as a public third-party one, and reports that it exists.
+        """
+        repository, _, digest = request.path.partition("/manifests/sha256:")
+        is_own = (self._folder / repository.rpartition("/")[2]).exists()
+        return request.method == "HEAD" and bool(digest) and not is_own
 
     def _tags(self, image: str) -> dict[str, str]:
         """Return the image's digests by tag."""

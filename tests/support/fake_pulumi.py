@@ -178,22 +178,19 @@ class FakePulumi:
             case ["config", "set", "--secret", "--path", path, *_]:
                 _set_secret(Path(option("--config-file")), path, stdin.removesuffix("\n"))
                 return ""
+            case ["stack", "export", *_]:
+                return self._export(show_secrets="--show-secrets" in words)
+            case ["stack", "init", *_]:
+                self._require_no_lock()
+                raise _CliError("the stack already exists")
             case ["stack", action, *_]:
-                return self._stack(action, stdin, show_secrets="--show-secrets" in words)
+                if action == "import":
+                    self._require_no_lock()
+                    self._import(stdin)
+                if self.running_update:
+                    return f"Started: 10 seconds ago\n  Requested By: {self.running_update}\n"
+                return ""
         raise AssertionError(f"the fake has no command {words}")
-
-    def _stack(self, action: str, stdin: str, *, show_secrets: bool) -> str:
-        if action == "export":
-            return self._export(show_secrets=show_secrets)
-        if action == "import":
-            self._require_no_lock()
-            self._import(stdin)
-        if action == "init":
-            self._require_no_lock()
-            raise _CliError("the stack already exists")
-        if self.running_update:
-            return f"Started: 10 seconds ago\n  Requested By: {self.running_update}\n"
-        return ""
 
     def _require_no_lock(self) -> None:
         if self.lock:

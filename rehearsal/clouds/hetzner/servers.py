@@ -165,22 +165,19 @@ def declare(cloud: Cloud) -> None:
             protection={"delete": False, "rebuild": False},
         )
         _give_addresses(cloud, call, server, public_net or {})
-        return deliver(call, server, start=start_after_create)
-
-    def deliver(call: Call, server: Record, *, start: bool) -> Reply:
         refusal = refusals.pop(server["name"], "")
         if refusal == "early":
             raise refuse("resource_unavailable", "error during placement")
         action = cloud.act(call, "create_server", {"server": server}, fails=bool(refusal))
         following = []
-        if start:
+        if start_after_create:
             following.append(
                 cloud.act(call, "start_server", {"server": server}, fails=bool(refusal))
             )
         if refusal:
             _delete_own_addresses(call, server)
             del call.state["servers"][str(server["id"])]
-        elif start:
+        elif start_after_create:
             power_on(call, server)
         created = {"server": _shown(call, server), "action": action, "next_actions": following}
         return Reply({**created, "root_password": None}, 201)
