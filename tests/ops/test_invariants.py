@@ -369,9 +369,8 @@ def check_data_loss(world: Checked, advice: Advice) -> None:
     assert world.cannot_restore, "10: it has failed"
     backups = [world.migrated[name] for name in re.findall(r"restore (backup\d+)", str(losing))]
     for backup in backups:
-        attempted = {release[COMMIT] for release in world.tried} - {
-            release[COMMIT] for release in world.passed
-        }
+        attempted = {release[COMMIT] for release in world.tried}
+        attempted -= {release[COMMIT] for release in world.passed}
         assert not attempted & backup, "10: the backup already contains the migration"
 
 

@@ -102,10 +102,12 @@ def actions(call: Call) -> list[Record]:
 
 def _action(stored: Record, now: float) -> Record:
     done = now >= stored["ends"]
+    error = None
     if not done:
         status = "running"
     elif stored["fails"]:
         status = "error"
+        error = {"code": "action_failed", "message": "Action failed"}
     else:
         status = "success"
     return {
@@ -116,9 +118,7 @@ def _action(stored: Record, now: float) -> Record:
         "started": stored["started"],
         "finished": timestamp(stored["ends"]) if done else None,
         "resources": stored["resources"],
-        "error": {"code": "action_failed", "message": "Action failed"}
-        if status == "error"
-        else None,
+        "error": error,
     }
 
 

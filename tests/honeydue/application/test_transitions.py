@@ -167,9 +167,9 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
                 if name not in reached(declared_services, n)
             ):
                 assert done.index(f"{callee} is ready") < min(starts)
-        for middleware in (
-            resource for resource in recording.all("Middleware") if "-errors-" in resource.name
-        ):
+        for middleware in recording.all("Middleware"):
+            if "-errors-" not in middleware.name:
+                continue
             callee = middleware.inputs["spec"]["errors"]["service"]["name"]
             assert done.index(f"{callee} is ready") < done.index(middleware.name)
 
