@@ -27,7 +27,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
-from itertools import compress
 from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
@@ -55,6 +54,7 @@ VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that
 READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
 SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrides nothing
 SUBMODULE: Final = "160000"  # git's file mode for a submodule
+PATHS_SHOWN: Final = 8
 AS_COMMITTED: Final = "* -export-ignore -export-subst -text -ident -filter !working-tree-encoding\n"
 PREDEFINED: Final = r"(?i:(HTTPS?|FTP|NO|ALL)_PROXY)|BUILDKIT_\w+|SOURCE_DATE_EPOCH"
 """Matches Docker's predefined build arguments, which a Dockerfile need not declare with ARG."""
@@ -215,12 +215,13 @@ def main(request: BuildRequest) -> dict[str, Any]:
         print(f"building {services} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
         with build_lock():
             pushed = build_all(request, missing)
-            findings = [
-                *filter(None, map(scan, pushed.values()))
-            ]  # serially: trivy locks its cache
+            findings = []
+            for reference in pushed.values():  # serially: trivy locks its cache
+                if finding := scan(reference):
+                    findings.append(finding)
     return {
         "images": names | pushed,
-        "pushed": [*pushed],
+        "pushed": list(pushed),
         "built": time.time(),
         "warnings": findings,
     }
@@ -297,7 +298,8 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
     """
     registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
     try:
-        return list(compress(images, map_concurrently(registry.has, images)))
+        present = map_concurrently(registry.has, images)
+        return [image for image, exists in zip(images, present, strict=True) if exists]
     except RegistryError as error:
         if isinstance(error, CredentialsError) and not is_rollback():
             raise BuildError(
@@ -395,7 +397,7 @@ def left_out(app: str) -> list[str]:
     }
     return [
         f"these paths are not in the images, because {why}: "
-        f"{', '.join(files[:8])}{' …' if files[8:] else ''}"
+        f"{', '.join(files[:PATHS_SHOWN])}{' …' if len(files) > PATHS_SHOWN else ''}"
         for why, files in reasons.items()
         if files
     ]
@@ -493,12 +495,12 @@ def build(context: Path, image: Image, tag: str) -> str:
 
 def build_command(image: Image, context: Path) -> list[str]:
     """Return the buildx arguments for the context, Dockerfile, target and build arguments."""
-    return [
-        "build", str(context / image.context),
-        *(("--target", image.target) if image.target else ()),
-        "--file", str(context / image.dockerfile), "--platform", "linux/amd64",
-        *(f"--build-arg={name}={value}" for name, value in image.arguments.items()),
-    ]  # fmt: skip
+    command = ["build", str(context / image.context)]
+    if image.target:
+        command += ["--target", image.target]
+    command += ["--file", str(context / image.dockerfile), "--platform", "linux/amd64"]
+    command += [f"--build-arg={name}={value}" for name, value in image.arguments.items()]
+    return command
 
 
 def export_image(image: Image, context: Path, output: str) -> str:

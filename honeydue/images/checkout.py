@@ -65,8 +65,9 @@ class Checkout:
 
     def head_after(self, commit: str) -> str:
         """Return the short hash of HEAD if HEAD is ahead of `commit`, otherwise ""."""
-        is_ahead = self.folder.is_dir() and self._git("rev-list", "-1", f"{commit}..HEAD")
-        return self.short("HEAD") if is_ahead else ""
+        if self.folder.is_dir() and self.has_commits_beyond("HEAD", commit):
+            return self.short("HEAD")
+        return ""
 
     def _git(self, *arguments: str) -> str | None:
         done = run("git", "-C", str(self.folder), *arguments)

@@ -103,9 +103,11 @@ class Images(pulumi.ComponentResource):
         therefore skipped if this run built nothing or no daemon is found.
         """
         images: dict[str, str] = printed["images"]
-        for warning in printed["warnings"] if printed["built"] > self._began else ():
+        if printed["built"] <= self._began:
+            return images
+        for warning in printed["warnings"]:
             pulumi.log.warn(warning)
-        if printed["built"] > self._began and has_docker_daemon():
+        if has_docker_daemon():
             import pulumi_docker as docker  # noqa: PLC0415 - only needed after a build
 
             for service in printed["pushed"]:
@@ -164,7 +166,7 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
 
 def _own_arguments(settings: Settings, service: str) -> set[str]:
     written = settings.services[service].build
-    return {*written.args} if written else set()
+    return set(written.args) if written else set()
 
 
 def _has_pages(settings: Settings, name: str, *, serves_browsers: bool) -> bool:
@@ -191,9 +193,9 @@ def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digest
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
     fingerprints = {service: source.fingerprint(service) for service, source in builds.items()}
     everything = content_hash(fingerprints)
-    shared = {*fingerprints.values()}
+    shared = set(fingerprints.values())
     # Keep the trigger that existing honeyDue stacks have stored. Changing it would rerun the build.
-    if builds.keys() == {*preset.TARGETS} and len(shared) == 1:
+    if builds.keys() == set(preset.TARGETS) and len(shared) == 1:
         (everything,) = shared
     return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]
 
