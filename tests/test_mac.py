@@ -17,8 +17,11 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.images import build
+from honeydue.images.buildx import buildx
 from honeydue.images.checkout import Checkout
+from honeydue.images.request import READER
+from honeydue.images.scanning import scan
+from honeydue.images.tools import BuildError
 from honeydue.local import processes
 from ops.pulumi.stack import Stack
 from rehearsal.container import SCRIPT
@@ -85,11 +88,11 @@ def test_commands_in_messages_can_be_pasted() -> None:
 
 
 CALLS: Final[dict[str, Callable[[Path], object]]] = {
-    "docker": lambda _: build.buildx("version"),
+    "docker": lambda _: buildx("version"),
     "git": lambda file: Checkout(file.parent, {}).short("HEAD"),
     "kubectl": lambda _: processes.require("kubectl"),
     "pulumi": lambda file: Stack.open(None, file.parent),
-    "trivy": lambda _: build.scan("image"),
+    "trivy": lambda _: scan("image"),
 }
 
 
@@ -101,9 +104,9 @@ def test_a_missing_tool_is_reported_with_install_commands_for_both_systems(
     file.write_text("{clusters: [], contexts: [], current-context: ''}")
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "x")
-    monkeypatch.setenv(build.READER, "{}")
+    monkeypatch.setenv(READER, "{}")
     monkeypatch.delenv("PULUMI_STACK", raising=False)
-    with pytest.raises((OpsError, build.BuildError)) as missing:
+    with pytest.raises((OpsError, BuildError)) as missing:
         CALLS[program](file)
     what, fix = str(missing.value).splitlines()
     assert program in what

@@ -32,6 +32,7 @@ from honeydue.config.models.services import Build
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.images import build
+from honeydue.images.request import BuildRequest, Image, build_environment
 
 # The socket paths that Pulumi's Docker provider tries.
 SOCKETS: Final = (
@@ -136,18 +137,18 @@ def build_groups(settings: Settings) -> dict[str, dict[str, Build]]:
     return commands
 
 
-def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> build.BuildRequest:
+def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> BuildRequest:
     """Return the input for build.py, for a group of images built from the same git checkout."""
     first, source = next(iter(builds.items()))
     own = f"services.{first}.build" if settings.services[first].repository else "app"
     with_hosts = {service.image_service for service in settings.services.values() if service.hosts}
-    return build.BuildRequest(
+    return BuildRequest(
         commit=str(source.commit),
         prefix=settings.image_prefix,
         checkout=str(source.path),
         setting=f"honeydue:{own}.path",
         images=[
-            build.Image(
+            Image(
                 service=service,
                 target=source.target,
                 context=source.context,
@@ -182,7 +183,7 @@ def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, st
     writer = replace(reader, token=settings.registry.token.get_secret_value())
     values = settings.secret_values
     secrets = {name: values[name] for source in builds.values() for name in source.secrets}
-    return build.credentials(reader=reader, writer=writer, secrets=secrets)
+    return build_environment(reader=reader, writer=writer, secrets=secrets)
 
 
 def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digests) -> str:

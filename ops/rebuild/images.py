@@ -19,6 +19,7 @@ from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
 from honeydue.images.images import build_groups, credentials, request
+from honeydue.images.tools import BuildError
 from honeydue.local import processes
 from honeydue.local.tools import install
 from honeydue.local.waiting import waiting_for
@@ -131,7 +132,7 @@ def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
         try:
             with variables(**credentials(settings, builds)), chdir(project):
                 result = build.main(request(settings, builds, digests))
-        except build.BuildError as error:
+        except BuildError as error:
             raise OpsError(f"an image build failed, so no server was changed:\n{error}") from None
         for warning in result.get("warnings", ()):
             say(f"warning: {warning}", "yellow")

@@ -6,8 +6,8 @@ from honeydue import suggest
 from honeydue.config.changes import SERVICES, value
 from honeydue.config.models import services
 from honeydue.errors import OpsError
-from honeydue.images import build
 from honeydue.images.checkout import Checkout
+from honeydue.images.exporting import left_out
 from honeydue.release.planning.restore import commits_to_set
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -37,7 +37,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
         raise OpsError(what, "rerun without a commit, or specify a service with --service")
     commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
     if checkouts and not wanted:
-        for warning in build.left_out(str(checkouts[0].folder)):
+        for warning in left_out(str(checkouts[0].folder)):
             say(warning, "yellow")
     return _with_new_services(stack, commits)
 

@@ -8,7 +8,7 @@ from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import operation, overrides
 from honeydue.config.overrides import OVERRIDES
-from honeydue.images import build
+from honeydue.images.request import READER, SECRET
 from scripts.reference.markdown import page, table
 from scripts.reference.models import docstrings
 
@@ -52,8 +52,8 @@ _INTERNAL: Final = {
     suggest.STACK: "The stack that suggested commands must specify.",
     suggest.FULL_NAME: "The stack's name with its organization, for suggested commands.",
     suggest.DIRECTORY: "The project directory that suggested commands must specify.",
-    build.READER: "The read-only registry credentials, passed to an image build.",
-    f"{build.SECRET}NAME": "The value of the build secret NAME, passed to an image build.",
+    READER: "The read-only registry credentials, passed to an image build.",
+    f"{SECRET}NAME": "The value of the build secret NAME, passed to an image build.",
     overrides.REHEARSAL_BACKEND: docstrings(overrides)["REHEARSAL_BACKEND"],
     "HONEYDUE_REHEARSAL_PORT": "The port that the rehearsal's container publishes for browsers.",
     "HONEYDUE_ROOT": "In tests of the node script: a prefix for every file path.",

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from honeydue.images.build import BuildRequest
+from honeydue.images.request import BuildRequest
 from tests.support.recording import Recorded
 
 

@@ -19,7 +19,8 @@ from unittest import mock
 
 from honeydue.clients.registry import Credentials
 from honeydue.images import build
-from honeydue.images.build import BuildRequest, Image
+from honeydue.images.request import BuildRequest, Image
+from honeydue.images.tools import BuildError
 
 READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # "a:reads" in base64
@@ -140,7 +141,7 @@ class Workspace:
         ):
             try:
                 printed = json.dumps(build.main(wanted))
-            except build.BuildError as failed:
+            except BuildError as failed:
                 return subprocess.CompletedProcess([], 1, "", f"{errors.getvalue()}{failed}\n")
         return subprocess.CompletedProcess([], 0, printed, errors.getvalue())
 

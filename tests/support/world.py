@@ -449,7 +449,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         *("rebuild.steps.break_cluster_lock", "rebuild.steps.break_pulumi_lock"),
         *("rebuild.steps.complete_state", "rebuild.steps.DiscardCluster.run"),
         *("rebuild.steps.remove_lost_node", "vendors.dns.note_parked"),
-        *("rebuild.preflight._capacity", "release.commits.build.left_out"),
+        *("rebuild.preflight._capacity", "release.commits.left_out"),
     ):
         monkeypatch.setattr(f"ops.{name}", lambda *_, **__: ())
     for name in ("release.apply.acquire_lock", "commands.repair.acquire_lock_if_possible"):

@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 
 from honeydue.clients.registry import Credentials
-from honeydue.images import build
-from honeydue.images.build import Image
+from honeydue.images.exporting import export
+from honeydue.images.request import Image
 from rehearsal.home import REPOSITORY
 from tests.support.workspace import PREFIX, READ, READER, STAGES, Workspace
 
@@ -131,14 +131,14 @@ def test_the_context_is_the_commit_byte_for_byte(workspace: Workspace, tmp_path:
     workspace.git("config", "core.autocrlf", "true")
     umask = os.umask(0o077)
     try:
-        context = build.export(str(workspace.app), commit, tmp_path)
+        context = export(str(workspace.app), commit, tmp_path)
     finally:
         os.umask(umask)
     assert {name: (context / name).read_bytes() for name in files} == files
     modes = [(context / name).stat().st_mode & 0o777 for name in ("bin", "bin/start", "version")]
     assert modes == [0o755, 0o755, 0o644]
     assert (context / "link").readlink() == Path("bin/start")
-    part = build.export(str(workspace.app / "bin"), commit, workspace.folder)
+    part = export(str(workspace.app / "bin"), commit, workspace.folder)
     assert (part / "start").exists(), "a folder of a repository is built by itself"
 
 
@@ -150,9 +150,7 @@ def test_a_partial_clone_fetches_the_files_of_an_older_commit(
     workspace.commit("newer")
     workspace.git("config", "uploadpack.allowFilter", "true")
     workspace.git("clone", "--filter=blob:none", f"file://{workspace.app}", str(tmp_path / "part"))
-    assert (
-        build.export(str(tmp_path / "part"), older, tmp_path) / "content"
-    ).read_text() == "older"
+    assert (export(str(tmp_path / "part"), older, tmp_path) / "content").read_text() == "older"
 
 
 @pytest.mark.gate

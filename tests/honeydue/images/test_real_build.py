@@ -14,8 +14,8 @@ import pytest
 
 from honeydue.clients import registry
 from honeydue.clients.registry import Credentials
-from honeydue.images import build
-from honeydue.images.build import READER, SECRET, BuildRequest, Image
+from honeydue.images.buildx import BUILDER, dropped_arguments
+from honeydue.images.request import READER, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
@@ -206,9 +206,9 @@ def test_the_builder_reports_which_arguments_reach_a_stage(
     operator: Operator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, reaches: bool
 ) -> None:
     monkeypatch.setenv("PATH", operator.environment["PATH"])
-    monkeypatch.setenv("BUILDX_BUILDER", build.BUILDER)
+    monkeypatch.setenv("BUILDX_BUILDER", BUILDER)
     (tmp_path / "Dockerfile").write_text(text)
     image = Image(
         service="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"}
     )
-    assert build.dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])
+    assert dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])

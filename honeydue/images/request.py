@@ -1,0 +1,74 @@
+"""The input of a build: a request as its argument, and credentials in its environment."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from typing import Final
+
+from honeydue.clients.registry import (
+    Credentials,
+)
+
+READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
+SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrides nothing
+
+
+@dataclass(frozen=True, kw_only=True)
+class Image:
+    """The build parameters of one service's image."""
+
+    service: str
+    target: str | None = None
+    context: str = "."
+    dockerfile: str = "Dockerfile"
+    """`context` and `dockerfile` are relative to the repository root."""
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    shared: Sequence[str] = ()
+    """The names of the build arguments that come from honeydue:environment, not `build.args`."""
+    secrets: Sequence[str] = ()
+    """The names of the build secrets. Their values are passed as environment variables."""
+    has_pages: bool = False
+    """True if the image contains web pages, into which NEXT_PUBLIC_* arguments are compiled."""
+    serves_browsers: bool = False
+    digest: str = ""
+    """The known digest, or "" if this commit has not been built with these parameters."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class BuildRequest:
+    """The images to find or build for one commit."""
+
+    commit: str
+    prefix: str
+    """The image name without `-<service>`, such as `gitea.treytartt.com/admin/honeydue`."""
+    checkout: str
+    setting: str
+    """The config key that sets the git checkout's path. Error messages refer to it."""
+    images: Sequence[Image]
+
+    def as_json(self) -> str:
+        return json.dumps(asdict(self))
+
+    @staticmethod
+    def read(text: str) -> BuildRequest:
+        fields = json.loads(text)
+        return BuildRequest(**fields | {"images": [Image(**image) for image in fields["images"]]})
+
+    def name(self, image: Image) -> str:
+        return f"{self.prefix}-{image.service}"
+
+
+def build_environment(
+    *, reader: Credentials, writer: Credentials, secrets: Mapping[str, str]
+) -> dict[str, str]:
+    """Return a build's environment variables: registry credentials and build secrets."""
+    return {
+        **{SECRET + name: value for name, value in secrets.items()},
+        "DOCKER_AUTH_CONFIG": writer.docker_config,
+        READER: reader.docker_config,
+        # Without ~/.docker/config.json, trivy reads DOCKER_AUTH_CONFIG only if this variable points
+        # to an existing file.
+        "REGISTRY_AUTH_FILE": "/dev/null",
+    }
