@@ -38,6 +38,11 @@ class Deploy(BaseModel):
     no_verify: bool = False
     command: str = ""
     """The `ops` command line that has started this deploy, for messages that suggest a rerun."""
+    is_rollback: ClassVar[bool] = False
+
+    @property
+    def is_rebuild(self) -> bool:
+        return self.action == "rebuild"
 
 
 class Restore(BaseModel):
@@ -64,6 +69,10 @@ class Restore(BaseModel):
         The program then queries no vendor API and builds nothing.
         """
         return self.action in ("rollback", "auto-rollback")
+
+    @property
+    def is_rebuild(self) -> bool:
+        return self.action == "rebuild"
 
 
 Operation = Deploy | Restore
