@@ -60,7 +60,14 @@ options = pulumi.ResourceOptions(providers=providers)
 cloudflare_cidrs = ranges()
 
 # Images, keys and addresses. None of them needs a server.
-images = Images("release", settings, plan.release.digests, options)
+images = Images(
+    "release",
+    settings,
+    plan.release.digests,
+    options,
+    may_build=not plan.operation.is_rollback,
+    must_pass_scan=not plan.operation.is_rebuild,
+)
 pki = Pki("cluster", protect=protect, opts=options)
 addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes

@@ -33,7 +33,6 @@ from honeydue.clients.registry import (
     RegistryError,
 )
 from honeydue.config.models.base import INHERITED
-from honeydue.config.operation import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.images.buildx import build, check_dockerfiles, choose_builder
 from honeydue.images.exporting import export, left_out
@@ -99,11 +98,11 @@ def main(request: BuildRequest) -> dict[str, Any]:
     """
     names = {image.service: f"{request.name(image)}@{image.digest}" for image in request.images}
     known = [names[image.service] for image in request.images if image.digest]
-    available = in_registry(known)
+    available = in_registry(known, needs_token=request.may_build)
     missing = [image for image in request.images if names[image.service] not in available]
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
-    if is_rollback():
+    if not request.may_build:
         raise BuildError(
             f"the image of {missing[0].service} is missing from the registry, "
             "and a rollback does not build images",
@@ -124,7 +123,7 @@ def main(request: BuildRequest) -> dict[str, Any]:
             pushed = build_all(request, missing)
             findings = []
             for reference in pushed.values():  # serially: trivy locks its cache
-                if finding := scan(reference):
+                if finding := scan(reference, must_pass=request.must_pass_scan):
                     findings.append(finding)
     return {
         "images": names | pushed,
@@ -179,7 +178,7 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
 
 
 @waiting_for("the registry")
-def in_registry(images: Sequence[str]) -> Sequence[str]:
+def in_registry(images: Sequence[str], *, needs_token: bool) -> Sequence[str]:
     """Return the images that exist in the registry.
 
     If the registry is unreachable, return all of them, because the nodes may have them cached.
@@ -189,7 +188,7 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
         present = map_concurrently(registry.has, images)
         return [image for image, exists in zip(images, present, strict=True) if exists]
     except RegistryError as error:
-        if isinstance(error, CredentialsError) and not is_rollback():
+        if isinstance(error, CredentialsError) and needs_token:
             raise BuildError(
                 f"{registry.server} rejects the pull token",
                 suggest.pulumi("config set --secret --path 'docker:registryAuth[0].password'"),

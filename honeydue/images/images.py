@@ -45,7 +45,8 @@ SOCKETS: Final = (
 class Images(pulumi.ComponentResource):
     """Builds the services' container images, all before the first Deployment changes.
 
-    `known` holds the digests of earlier builds. Those images are reused.
+    `known` holds the digests of earlier builds. Those images are reused. `BuildRequest` describes
+    `may_build` and `must_pass_scan`.
     """
 
     images: dict[str, pulumi.Output[str]]
@@ -62,20 +63,25 @@ class Images(pulumi.ComponentResource):
         settings: Settings,
         known: Digests,
         opts: pulumi.ResourceOptions | None = None,
+        *,
+        may_build: bool,
+        must_pass_scan: bool,
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
         self._began = time.time()
         self.images = {}
         for suffix, builds in build_groups(settings).items():
+            wanted = request(settings, builds, known)
+            wanted = replace(wanted, may_build=may_build, must_pass_scan=must_pass_scan)
             run = command.local.Command(
                 name + suffix,
-                create=_command_line(settings, builds, known),
+                create=_command_line(wanted),
                 environment=pulumi.Output.secret(credentials(settings, builds)),
                 triggers=_triggers(settings, builds),
                 opts=pulumi.ResourceOptions(
                     parent=self,
                     # Only a changed trigger reruns the build. That replaces the Command, which then
-                    # picks up any new token, key or path.
+                    # picks up the new request, and any new token, key or path.
                     ignore_changes=["create", "environment"],
                     # An in-place update, as after a provider upgrade, would use the old token.
                     replace_on_changes=["*"],
@@ -186,9 +192,8 @@ def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, st
     return build_environment(reader=reader, writer=writer, secrets=secrets)
 
 
-def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digests) -> str:
-    wanted = request(settings, builds, known).as_json()
-    return shlex.join([sys.executable, "-m", build.__name__, wanted])
+def _command_line(wanted: BuildRequest) -> str:
+    return shlex.join([sys.executable, "-m", build.__name__, wanted.as_json()])
 
 
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:

@@ -47,6 +47,10 @@ class BuildRequest:
     setting: str
     """The config key that sets the git checkout's path. Error messages refer to it."""
     images: Sequence[Image]
+    may_build: bool = True
+    """If False, a missing image is an error."""
+    must_pass_scan: bool = True
+    """If False, a vulnerability or a scan that cannot run causes only a warning."""
 
     def as_json(self) -> str:
         return json.dumps(asdict(self))

@@ -6,23 +6,22 @@ import os
 import re
 import sys
 
-from honeydue.config.operation import is_rebuild
 from honeydue.images.request import READER
 from honeydue.images.tools import VULNERABLE, BuildError, run
 
 
-def scan(image: str) -> str:
+def scan(image: str, *, must_pass: bool) -> str:
     """Scan the image for critical vulnerabilities with trivy, and return a warning or "".
 
-    Raises BuildError if a vulnerability has a fix, or if the scan cannot run. While the cluster is
-    being rebuilt, both cause only a warning.
+    Raises BuildError if a vulnerability has a fix, or if the scan cannot run. Without `must_pass`,
+    both cause only a warning.
     """
     print(f"scanning {image}", file=sys.stderr, flush=True)
     try:
         trivy(image)
     except BuildError as failed:
         found = ", ".join(dict.fromkeys(re.findall(r"\b(?:CVE|GHSA)-[\w-]+", failed.output)))
-        if is_rebuild():
+        if not must_pass:
             return (
                 f"{image} did not pass the vulnerability scan, and will be used anyway. {found}"
             ).strip()

@@ -125,13 +125,15 @@ def _fails(*command: str) -> bool:
 def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
     """Build and push the images that the registry lacks, and return every image's digest.
 
-    Raises OpsError if a build fails.
+    Raises OpsError if a build fails. A failed scan is only a warning, because production may be
+    down.
     """
     digests = dict(known)
     for builds in build_groups(settings).values():
+        wanted = replace(request(settings, builds, digests), must_pass_scan=False)
         try:
             with variables(**credentials(settings, builds)), chdir(project):
-                result = build.main(request(settings, builds, digests))
+                result = build.main(wanted)
         except BuildError as error:
             raise OpsError(f"an image build failed, so no server was changed:\n{error}") from None
         for warning in result.get("warnings", ()):

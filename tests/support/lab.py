@@ -250,6 +250,6 @@ def _make_program(folder: Path) -> None:
         (REPOSITORY / "__main__.py").read_text().partition("# The objects in the cluster.")
     )
     assert cut
-    without_release = re.sub(r"(?m)^(images|release) = .*", "", servers)
+    without_release = re.sub(r"(?m)^(images|release) = .*(\n[ )].*)*", "", servers)
     without_release = without_release.replace("release.start()", "None")
     (folder / "__main__.py").write_text(without_release + WAIT_FOR_NO_NODE)

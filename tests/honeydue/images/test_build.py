@@ -13,6 +13,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +21,7 @@ import pytest
 
 from honeydue.clients.registry import Credentials
 from honeydue.images.exporting import export
-from honeydue.images.request import Image
+from honeydue.images.request import BuildRequest, Image
 from rehearsal.home import REPOSITORY
 from tests.support.workspace import PREFIX, READ, READER, STAGES, Workspace
 
@@ -305,14 +306,14 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
     assert json.loads(first)["images"] == json.loads(second)["images"]
 
 
-@pytest.mark.parametrize(("has_a_fix", "command"), [(False, "deploy"), (True, "rebuild")])
+@pytest.mark.parametrize(("has_a_fix", "must_pass"), [(False, True), (True, False)])
 @pytest.mark.gate
-def test_a_finding_is_a_warning_without_a_fix_and_in_a_rebuild(
-    workspace: Workspace, has_a_fix: bool, command: str
+def test_a_finding_is_a_warning_without_a_fix_or_if_the_scan_need_not_pass(
+    workspace: Workspace, has_a_fix: bool, must_pass: bool
 ) -> None:
     unfixed = "" if has_a_fix else 'case "$*" in *--ignore-unfixed*) exit;; esac'
     (workspace.folder / "bin/trivy").write_text(f"#!/bin/sh\n{unfixed}\necho CVE-2026-1; exit 3")
-    build = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
-    environment = workspace.environment | {"HONEYDUE_OPERATION": json.dumps({"action": command})}
-    result = json.loads(subprocess.check_output(build, cwd=REPOSITORY, env=environment))
+    wanted = replace(BuildRequest.read(workspace.prepare()), must_pass_scan=must_pass)
+    build = [sys.executable, "-m", "honeydue.images.build", wanted.as_json()]
+    result = json.loads(subprocess.check_output(build, cwd=REPOSITORY, env=workspace.environment))
     assert "CVE-2026-1" in result["warnings"][0]

@@ -36,8 +36,8 @@ def stack(
             sample.config("app.path", str(workspace.app)),
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Images("release", settings, {}, options).images
-        pulumi.export("images", images)
+        images = Images("release", settings, {}, options, may_build=True, must_pass_scan=True)
+        pulumi.export("images", images.images)
 
     (tmp_path / "state").mkdir()
     variables = {

@@ -1,0 +1,90 @@
+"""Test the command that `Images` declares, by running it in a shell as the provider does."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+
+from honeydue.config.models.images import Digests
+from honeydue.config.models.settings import Settings
+from honeydue.images.images import Images
+from ops.rebuild.images import build_missing
+from rehearsal.home import REPOSITORY
+from tests.support import sample
+from tests.support.provider_outputs import vendor
+from tests.support.recording import Recorded, record
+from tests.support.workspace import Workspace
+
+
+@pytest.fixture
+def settings(workspace: Workspace) -> Settings:
+    return sample.settings(
+        sample.config("release", workspace.release), sample.config("app.path", str(workspace.app))
+    )
+
+
+def declare(
+    settings: Settings, known: Digests, *, may_build: bool = True, must_pass_scan: bool = True
+) -> Recorded:
+    def program() -> None:
+        Images("release", settings, known, may_build=may_build, must_pass_scan=must_pass_scan)
+
+    return record(program, outputs=vendor).one("Command")
+
+
+def run(workspace: Workspace, command: Recorded) -> subprocess.CompletedProcess[str]:
+    workspace.prepare()
+    shell = ["/bin/sh", "-c", command.inputs["create"]]
+    return subprocess.run(
+        shell,
+        cwd=REPOSITORY,
+        env=workspace.environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def lost(settings: Settings) -> dict[str, str]:
+    """Return a digest for each image, which the registry does not have."""
+    return {source.key(name): f"sha256:{'0' * 64}" for name, source in settings.builds.items()}
+
+
+def test_an_unknown_image_is_an_error_if_it_may_not_be_built(
+    workspace: Workspace, settings: Settings
+) -> None:
+    known = lost(settings)
+    known.popitem()
+    assert (
+        "does not build images" in run(workspace, declare(settings, known, may_build=False)).stderr
+    )
+    assert workspace.calls == []
+
+
+def test_lost_images_are_built_even_if_an_optional_scan_fails(
+    workspace: Workspace, settings: Settings
+) -> None:
+    workspace.fails = {"trivy": (3, "CVE-2026-1")}
+    done = run(workspace, declare(settings, lost(settings), must_pass_scan=False))
+    assert json.loads(done.stdout)["pushed"] == list(settings.builds)
+
+
+def test_a_vulnerability_does_not_stop_the_build_in_ops_rebuild(
+    workspace: Workspace, settings: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workspace.fails = {"trivy": (3, "CVE-2026-1")}
+    workspace.prepare()
+    monkeypatch.setattr("tempfile.tempdir", str(workspace.folder))
+    monkeypatch.setenv("BUILDX_BUILDER", "test")
+    for name, value in workspace.environment.items():
+        monkeypatch.setenv(name, value)
+    assert len(build_missing(settings, {}, REPOSITORY)) == len(settings.builds)
+
+
+def test_only_ignored_inputs_depend_on_the_operation(settings: Settings) -> None:
+    deploy = declare(settings, {})
+    restore = declare(settings, lost(settings), may_build=False, must_pass_scan=False)
+    for name in (deploy.inputs | restore.inputs).keys() - deploy.ignore_changes:
+        assert deploy.inputs[name] == restore.inputs[name]
