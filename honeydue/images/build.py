@@ -122,7 +122,7 @@ def main(request: BuildRequest) -> dict[str, Any]:
         with build_lock():
             pushed = build_all(request, missing)
             findings = []
-            for reference in pushed.values():  # serially: trivy locks its cache
+            for reference in pushed.values():  # serially: trivy locks its cache (docs/decisions.md)
                 if finding := scan(reference, must_pass=request.must_pass_scan):
                     findings.append(finding)
     return {
