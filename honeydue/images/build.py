@@ -96,12 +96,12 @@ def main(request: BuildRequest) -> dict[str, Any]:
     services that were built, and `built` is the Unix time of the build, or 0. After a build,
     `warnings` lists the non-blocking scan findings.
     """
-    names = {image.service: f"{request.name(image)}@{image.digest}" for image in request.images}
+    names = request.references
     known = [names[image.service] for image in request.images if image.digest]
-    available = in_registry(known, needs_token=request.may_build)
+    available = in_registry(known)
     missing = [image for image in request.images if names[image.service] not in available]
     if not missing:
-        return {"images": names, "pushed": [], "built": 0}
+        return nothing_built(request)
     if not request.may_build:
         raise BuildError(
             f"the image of {missing[0].service} is missing from the registry, "
@@ -131,6 +131,11 @@ def main(request: BuildRequest) -> dict[str, Any]:
         "built": time.time(),
         "warnings": findings,
     }
+
+
+def nothing_built(request: BuildRequest) -> dict[str, Any]:
+    """Return the result of `main` for a request whose images all exist."""
+    return {"images": request.references, "pushed": [], "built": 0}
 
 
 @contextmanager
@@ -178,7 +183,7 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
 
 
 @waiting_for("the registry")
-def in_registry(images: Sequence[str], *, needs_token: bool) -> Sequence[str]:
+def in_registry(images: Sequence[str]) -> Sequence[str]:
     """Return the images that exist in the registry.
 
     If the registry is unreachable, return all of them, because the nodes may have them cached.
@@ -188,7 +193,7 @@ def in_registry(images: Sequence[str], *, needs_token: bool) -> Sequence[str]:
         present = map_concurrently(registry.has, images)
         return [image for image, exists in zip(images, present, strict=True) if exists]
     except RegistryError as error:
-        if isinstance(error, CredentialsError) and needs_token:
+        if isinstance(error, CredentialsError):
             raise BuildError(
                 f"{registry.server} rejects the pull token",
                 suggest.pulumi("config set --secret --path 'docker:registryAuth[0].password'"),

@@ -46,7 +46,8 @@ class Images(pulumi.ComponentResource):
     """Builds the services' container images, all before the first Deployment changes.
 
     `known` holds the digests of earlier builds. Those images are reused. `BuildRequest` describes
-    `may_build` and `must_pass_scan`.
+    `may_build` and `must_pass_scan`. Without `may_build`, the known images are not looked up in
+    the registry: `ops` does that before it starts a rollback.
     """
 
     images: dict[str, pulumi.Output[str]]
@@ -193,6 +194,9 @@ def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, st
 
 
 def _command_line(wanted: BuildRequest) -> str:
+    if not wanted.may_build and all(image.digest for image in wanted.images):
+        # The script's result is known. The Command must still store it, for later runs.
+        return shlex.join(["printf", "%s", json.dumps(build.nothing_built(wanted))])
     return shlex.join([sys.executable, "-m", build.__name__, wanted.as_json()])
 
 

@@ -63,6 +63,11 @@ class BuildRequest:
     def name(self, image: Image) -> str:
         return f"{self.prefix}-{image.service}"
 
+    @property
+    def references(self) -> dict[str, str]:
+        """Each service's image, as `<name>@<known digest>`."""
+        return {image.service: f"{self.name(image)}@{image.digest}" for image in self.images}
+
 
 def build_environment(
     *, reader: Credentials, writer: Credentials, secrets: Mapping[str, str]

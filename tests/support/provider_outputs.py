@@ -14,7 +14,10 @@ from tests.support.recording import Recorded
 
 def images(resource: Recorded) -> dict[str, str]:
     """Return simulated build output, with a digest derived from each service."""
-    request = BuildRequest.read(shlex.split(resource.inputs["create"])[-1])
+    tool, *_, argument = shlex.split(resource.inputs["create"])
+    if tool == "printf":
+        return dict(json.loads(argument)["images"])
+    request = BuildRequest.read(argument)
     digits = {"api": "a", "worker": "b", "admin": "c"}
     return {
         image.service: f"{request.name(image)}@sha256:{digits.get(image.service, 'd') * 64}"

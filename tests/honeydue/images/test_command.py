@@ -88,3 +88,18 @@ def test_only_ignored_inputs_depend_on_the_operation(settings: Settings) -> None
     restore = declare(settings, lost(settings), may_build=False, must_pass_scan=False)
     for name in (deploy.inputs | restore.inputs).keys() - deploy.ignore_changes:
         assert deploy.inputs[name] == restore.inputs[name]
+
+
+def test_a_rollback_stores_the_scripts_result_without_the_script_or_the_registry(
+    workspace: Workspace, settings: Settings
+) -> None:
+    built = workspace.images()
+    known = {
+        source.key(name): built[name].partition("@")[2] for name, source in settings.builds.items()
+    }
+    expected = json.loads(run(workspace, declare(settings, known)).stdout)
+    workspace.environment.clear()  # The script would fail without the registry's credentials.
+    done = run(workspace, declare(settings, known, may_build=False))
+    assert (done.returncode, done.stderr) == (0, "")
+    assert json.loads(done.stdout) == expected
+    assert expected["images"] == built
