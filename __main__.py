@@ -3,7 +3,7 @@
 from honeydue import fast_imports
 from honeydue.clients.pulumi import state
 
-state.start_reading()  # Runs in the background during the imports, which take seconds.
+export = state.start_reading()  # Runs in the background during the imports, which take seconds.
 
 with fast_imports():
     import pulumi
@@ -13,16 +13,18 @@ with fast_imports():
 
     from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
     from honeydue.application.application import Application, ApplicationArgs
+    from honeydue.application.workloads import ports_in
     from honeydue.clients.pulumi.cli import warn_of_a_newer_cli
     from honeydue.clients.pulumi.internals import hide_abandoned_program
     from honeydue.clients.registry import read_only_credentials
     from honeydue.cloudflare.edge import Edge, EdgeArgs
     from honeydue.cloudflare.fetch_ranges import ranges
     from honeydue.cloudflare.provider import cloudflare_provider
+    from honeydue.cloudflare.zone_plan import nodes_out_of_dns, plan_zone
     from honeydue.hetzner.addresses import Addresses, AddressesArgs
     from honeydue.hetzner.nodes import Nodes, NodesArgs
-    from honeydue.hetzner.outage import nodes_out_of_dns, require_usable_cluster
     from honeydue.hetzner.provider import hetzner_provider
+    from honeydue.hetzner.server_plan import plan_servers, require_usable_cluster
     from honeydue.images.images import Images
     from honeydue.k3s.pki import Pki
     from honeydue.kubernetes import provider
@@ -30,20 +32,27 @@ with fast_imports():
     from honeydue.kubernetes.coredns import CoreDns
     from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
     from honeydue.moving import standby
-    from honeydue.release.run.inputs import read_plan
+    from honeydue.release.run.inputs import read_inputs
     from honeydue.release.run.run import ReleaseRun
     from honeydue.release.verification.smoke_test import public_urls
 
 hide_abandoned_program()
 warn_of_a_newer_cli()
-plan = read_plan()
+
+# The operation, the settings and the previous state are read here, and nowhere else.
+inputs = read_inputs(export)
+plan, previous = inputs.plan, inputs.previous
 settings = plan.settings
-require_usable_cluster(settings.cluster)
-on_standby = standby.read(settings)
-release = ReleaseRun(plan, on_standby.hosts, on_standby.expected)
 cluster = settings.cluster
 labels = settings.labels
 protect = settings.protect
+
+# What this run will do.
+server_plan = plan_servers(cluster, previous, plan.operation)
+require_usable_cluster(cluster, server_plan)
+zone_plan = plan_zone(previous, plan.operation)
+on_standby = standby.read(settings, previous, from_history=plan.is_rollback)
+release = ReleaseRun(inputs, on_standby.hosts, on_standby.expected)
 
 # No resource changes until this run has a pending revision in the release history.
 started = release.start()
@@ -57,7 +66,7 @@ providers = [
     pulumi_command.Provider("command"),
 ]
 options = pulumi.ResourceOptions(providers=providers)
-cloudflare_cidrs = ranges()
+cloudflare_cidrs = ranges(previous, offline=zone_plan.is_offline)
 
 # Images, keys and addresses. None of them needs a server.
 images = Images(
@@ -76,6 +85,7 @@ access = Access(cluster, addresses, pki)
 # The Cloudflare zone.
 edge_args = EdgeArgs(
     dns=settings.dns,
+    plan=zone_plan,
     hosts=settings.hosts,
     token=settings.cloudflare_token,
     stack=settings.stack,
@@ -89,6 +99,7 @@ edge = Edge("edge", edge_args, options)
 # The Hetzner servers, which become the K3s nodes.
 nodes_args = NodesArgs(
     cluster=cluster,
+    plan=server_plan,
     labels=labels,
     protect=protect,
     token=settings.hcloud_token,
@@ -121,12 +132,14 @@ application_args = ApplicationArgs(
     api=access.api,
     running=access.nodes,
     cloudflare_cidrs=cloudflare_cidrs,
+    previous_ports=ports_in(previous),
+    waits_for_traefik=not plan.is_rollback,
     stopped=on_standby.stopped,
 )
 application = Application("honeydue", application_args, in_cluster)
 
 # The DNS records are created last, once the nodes serve traffic.
-dead_nodes = nodes_out_of_dns(settings, release.node_readiness)
+dead_nodes = nodes_out_of_dns(settings, previous, server_plan, release.node_readiness)
 edge.route_traffic(addresses, nodes.servers, after=application.serving, down=dead_nodes)
 
 # The heartbeat, which alerts the operator.

@@ -14,7 +14,7 @@ from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
 from honeydue.application.rollout import Steps
 from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
-from honeydue.application.workloads import Workloads, WorkloadsArgs
+from honeydue.application.workloads import Ports, Workloads, WorkloadsArgs
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.config.models import services
 from honeydue.config.models.settings import Settings
@@ -35,6 +35,8 @@ class ApplicationArgs:
     api: pulumi.Output[Cluster]
     running: pulumi.Input[Mapping[str, Node]]
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
+    previous_ports: Mapping[str, Ports]
+    waits_for_traefik: bool
     stopped: Sequence[str] = ()
     """The services that are temporarily scaled to zero or suspended."""
 
@@ -65,6 +67,7 @@ class Application(pulumi.ComponentResource):
             cidrs=args.cloudflare_cidrs,
             api=args.api,
             k3s=_oldest_k3s(settings, args.running),
+            waits=args.waits_for_traefik,
         )
         traefik = Traefik("traefik", traefik_args, child)
         running = [traefik.applied]
@@ -102,6 +105,7 @@ class Application(pulumi.ComponentResource):
             settings=settings,
             images=args.images,
             configuration=configuration,
+            previous_ports=args.previous_ports,
             stopped=args.stopped,
             steps=args.steps,
             after=[*prerequisites, *middlewares.load({})],

@@ -32,7 +32,7 @@ from honeydue.clients.kubernetes.objects import (
     node_of,
     uid_of,
 )
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import State
 from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import Service
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects, diagnose, short
@@ -91,15 +91,15 @@ def identity(deployment: Object) -> list[str]:
     return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
 
 
-def declared_metadata(name: str) -> Mapping[str, Any]:
+def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
     """Return a Deployment's metadata from Pulumi's state before this run. Empty if it is new."""
-    deployments = state.of_type(":Deployment")
+    deployments = previous.of_type(":Deployment")
     return next((item["metadata"] for item in deployments if name_in(item) == name), {})
 
 
-def declared_identity(name: str) -> list[str | None]:
+def declared_identity(previous: State, name: str) -> list[str | None]:
     """Return a Deployment's UID and `SPEC_HASH` annotation from Pulumi's state before this run."""
-    meta = declared_metadata(name)
+    meta = declared_metadata(previous, name)
     return [meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)]
 
 

@@ -17,7 +17,7 @@ from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_template
 from honeydue.application.rollout import SKIP_AWAIT, SPEC_HASH, After, Steps, workload_annotations
 from honeydue.clients.kubernetes.client import NAME, TAG_ANNOTATION, name_in
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import State
 from honeydue.config.models import order, services
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
@@ -42,6 +42,8 @@ class WorkloadsArgs:
     settings: Settings
     images: Images
     configuration: Configuration
+    previous_ports: Mapping[str, Ports]
+    """The ports of each Service before this run."""
     stopped: Sequence[str]
     """The services that are temporarily scaled to zero or suspended."""
     steps: Steps
@@ -150,7 +152,8 @@ class Workloads(pulumi.ComponentResource):
     def _service(self, service: Service, own_port: int) -> core.Service:
         meta = metadata(service.name, self._args.namespace.namespace, service.name)
         meta["annotations"] = SKIP_AWAIT
-        ports = service_ports(own_port, service.expose, _declared_ports(service.name))
+        previous = self._args.previous_ports.get(service.name, {})
+        ports = service_ports(own_port, service.expose, previous)
         return core.Service(
             f"{self._name}-{service.name}-service",
             metadata=meta,
@@ -231,8 +234,13 @@ def service_ports(main: int, exposed: Sequence[int], previous: Ports) -> Ports:
     return ports
 
 
-def _declared_ports(name: str) -> Ports:
-    """Return the Service's ports from Pulumi's state before this run, in their original order."""
-    manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
-    ports = [port for item in manifests if name_in(item) == name for port in item["spec"]["ports"]]
-    return {port["port"]: (port["name"], port["targetPort"]) for port in ports}
+def ports_in(state: State) -> dict[str, Ports]:
+    """Return each Service's ports from Pulumi's state, in their original order."""
+    found: dict[str, Ports] = {}
+    for entry in state.objects:
+        if entry["type"].endswith(":Service") and ":Workloads$" in entry["urn"]:
+            ports = entry["inputs"]["spec"]["ports"]
+            found[name_in(entry["inputs"])] = {
+                port["port"]: (port["name"], port["targetPort"]) for port in ports
+            }
+    return found

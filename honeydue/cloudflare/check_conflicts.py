@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 import pulumi
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import when_unknown
 from honeydue.config import stacks
 from honeydue.config.models.dns import DnsSettings
@@ -32,17 +31,26 @@ class HostClaim:
     stack: str
     cluster: str
 
-    def check(self, token: str, records: Sequence[pulumi.CustomResource]) -> None:
-        """Check Cloudflare for conflicting DNS records if Pulumi will create any of `records`."""
+    def check(
+        self,
+        token: str,
+        records: Sequence[pulumi.CustomResource],
+        ours: Collection[tuple[str, str]],
+    ) -> None:
+        """Check Cloudflare for conflicting DNS records if Pulumi will create any of `records`.
+
+        `ours` holds the name and content of each record that is already in Pulumi's state.
+        """
         ids = pulumi.Output.all(*(record.id for record in records))
 
         async def warn_of_conflicts() -> None:
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
-                others = _not_in_the_state(await asyncio.to_thread(cloudflare.records))
+                live = await asyncio.to_thread(cloudflare.records)
             except Exception as error:  # Pulumi's invoke raises a bare Exception
                 pulumi.log.warn(f"could not check for conflicting DNS records: {error}")
                 return
+            others = [record for record in live if (record.name, record.content) not in ours]
             for warning in self.warnings(others):
                 pulumi.log.warn(warning)
 
@@ -103,11 +111,6 @@ def _unmanaged_conflict(problem: str, type_: str) -> str:
         f"DNS record at {CONSOLE}"
     )
     return f"{problem}, {effect}\n  fix: {fix}"
-
-
-def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
-    ours = {(record["name"], record["content"]) for record in state.of_type(":DnsRecord")}
-    return [record for record in records if (record.name, record.content) not in ours]
 
 
 def _owner(record: Record) -> tuple[str, str] | None:

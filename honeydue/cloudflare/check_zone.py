@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
@@ -12,9 +11,7 @@ import pulumi
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, is_ours
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import when_unknown
-from honeydue.config.operation import is_rollback
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 Result = TypeVar("Result")
@@ -41,20 +38,13 @@ class ZoneAccess:
 def warn_of_other_hosts(
     zone: ZoneAccess, ours: Sequence[str], setting: str, value: str | int
 ) -> None:
-    """Warn during a preview if changing a zone setting will affect hosts outside this stack.
-
-    Cloudflare is queried only if the value differs from the one in Pulumi's state.
-    """
+    """Warn during a preview if changing a zone setting will affect hosts outside this stack."""
 
     async def warn(_: object) -> Any:
-        with suppress(Exception):  # Pulumi's invoke raises a bare Exception.
-            for outputs in state.of_type(":ZoneSetting"):
-                if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
-                    return
         if warning := await asyncio.to_thread(side_effect, zone.client(), ours, setting, value):
             pulumi.log.warn(warning)
 
-    if pulumi.runtime.is_dry_run() and not is_rollback():
+    if pulumi.runtime.is_dry_run():
         pulumi.Output.from_input(setting).apply(warn)
 
 
@@ -84,10 +74,7 @@ def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value
 def before_creating(
     resource: pulumi.CustomResource, setting: str, check: Callable[[], str | Leftover]
 ) -> None:
-    """Fail the preview if it will create `resource` and `check` returns an error message.
-
-    The check is skipped during a rollback.
-    """
+    """Fail the preview if it will create `resource` and `check` returns an error message."""
 
     async def run_check() -> None:
         problem = await asyncio.to_thread(check)
@@ -100,7 +87,7 @@ def before_creating(
         elif problem:
             raise pulumi.RunError(f"honeydue:dns.{setting} {problem}")
 
-    if pulumi.runtime.is_dry_run() and not is_rollback():
+    if pulumi.runtime.is_dry_run():
         when_unknown(resource.id, run_check)
 
 

@@ -13,15 +13,16 @@ from honeydue.cloudflare.credentials import refuse_other_credentials
 from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
+from honeydue.cloudflare.zone_plan import ZonePlan
 from honeydue.config.models.cluster import OperatorNetwork
 from honeydue.config.models.dns import DnsSettings
-from honeydue.config.operation import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 
 
 @dataclass(frozen=True, kw_only=True)
 class EdgeArgs:
     dns: DnsSettings
+    plan: ZonePlan
     hosts: Sequence[str]
     token: SecretStr
     stack: str
@@ -55,7 +56,9 @@ class Edge(pulumi.ComponentResource):
         dns = args.dns
         child = pulumi.ResourceOptions(parent=self)
         self._token = args.token.get_secret_value()
-        zone_args = ZoneArgs(dns=dns, hosts=args.hosts, token=self._token, shared=args.shared)
+        zone_args = ZoneArgs(
+            dns=dns, plan=args.plan, hosts=args.hosts, token=self._token, shared=args.shared
+        )
         self._zone = Zone(name, zone_args, child)
         self.origin = self._zone.origin
         protection_args = ProtectionArgs(
@@ -64,6 +67,7 @@ class Edge(pulumi.ComponentResource):
             stack=args.stack,
             cluster=args.cluster,
             operator_cidrs=args.operator_cidrs,
+            checks_zone=not args.plan.is_offline,
         )
         Protection(name, protection_args, child)
         self.register_outputs({})
@@ -81,13 +85,14 @@ class Edge(pulumi.ComponentResource):
         `after` is a resource that is ready once the nodes can serve traffic. Each record depends on
         `after` directly, because Pulumi ignores indirect dependencies when it orders deletions.
         """
-        dns = self._args.dns
+        dns, plan = self._args.dns, self._args.plan
         hosts = {host: self._args.parked.get(host, host) for host in self._args.hosts}
         ssl = self._zone.set_ssl(after=after)
         names = Dns(
             self._name,
             DnsArgs(
                 zone_id=dns.zone_id,
+                plan=plan,
                 hosts=hosts,
                 addresses=addresses,
                 servers=servers,
@@ -97,6 +102,6 @@ class Edge(pulumi.ComponentResource):
             ),
             pulumi.ResourceOptions(parent=self),
         )
-        if pulumi.runtime.is_dry_run() and not self._args.shared and not is_rollback():
+        if pulumi.runtime.is_dry_run() and not self._args.shared and not plan.is_offline:
             claim = HostClaim(dns, self._args.hosts, self._args.stack, self._args.cluster)
-            claim.check(self._token, names.records)
+            claim.check(self._token, names.records, plan.records)

@@ -20,8 +20,7 @@ import httpx
 import pulumi
 
 from honeydue.clients.https import HEADERS, trusted_cas
-from honeydue.clients.pulumi import state
-from honeydue.config.operation import is_rollback
+from honeydue.clients.pulumi.state import State
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 
 API: Final = "https://api.cloudflare.com/client/v4"
@@ -93,24 +92,25 @@ def checked(live: Sequence[str]) -> list[str]:
     return sorted(networks, key=lambda text: (ip_network(text).version, int(ip_network(text)[0])))
 
 
-def ranges() -> pulumi.Output[list[str]]:
-    """Return Cloudflare's current IPv4 and IPv6 ranges, falling back to the last known ones."""
-    return pulumi.Output.all().apply(lambda _: _current())
+def ranges(previous: State, *, offline: bool) -> pulumi.Output[list[str]]:
+    """Return Cloudflare's IPv4 and IPv6 ranges: the last known ones if `offline`, or on failure."""
+    known = last_known(previous)
+    if offline:
+        return pulumi.Output.from_input(known)
+    return pulumi.Output.all().apply(lambda _: _current(known))
 
 
-async def _current() -> list[str]:
-    if is_rollback():
-        return _last_known()
+async def _current(known: list[str]) -> list[str]:
     try:
         return checked(await asyncio.to_thread(published))
     except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare did not respond"
         pulumi.log.warn(f"{cause}. The firewall will keep Cloudflare's last known IP ranges.")
-    return _last_known()
+    return known
 
 
-def _last_known() -> list[str]:
-    firewalls = state.of_type("firewall:Firewall")
+def last_known(previous: State) -> list[str]:
+    firewalls = previous.of_type("firewall:Firewall")
     rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)
     try:

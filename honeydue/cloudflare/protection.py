@@ -23,6 +23,8 @@ class ProtectionArgs:
     stack: str
     cluster: str
     operator_cidrs: Sequence[OperatorNetwork]
+    checks_zone: bool
+    """Whether a preview queries Cloudflare to see if a new rule can be created."""
 
 
 class Protection(pulumi.ComponentResource):
@@ -63,8 +65,9 @@ class Protection(pulumi.ComponentResource):
             ],
             opts=pulumi.ResourceOptions(parent=self),
         )
-        check = partial(check_zone.access_problem, self._zone, args.stack, host)
-        check_zone.before_creating(application, "adminEmails", check)
+        if self._args.checks_zone:
+            check = partial(check_zone.access_problem, self._zone, args.stack, host)
+            check_zone.before_creating(application, "adminEmails", check)
 
     def _limit_clients(self, name: str, requests: int) -> None:
         """Limit each client IP address to `requests` API requests per ten seconds.
@@ -94,7 +97,8 @@ class Protection(pulumi.ComponentResource):
             rules=[rule],
             opts=pulumi.ResourceOptions(parent=self),
         )
-        check = partial(
-            check_zone.rate_limit_problem, self._zone, self._args.stack, self._args.cluster
-        )
-        check_zone.before_creating(ruleset, "clientLimit", check)
+        if self._args.checks_zone:
+            check = partial(
+                check_zone.rate_limit_problem, self._zone, self._args.stack, self._args.cluster
+            )
+            check_zone.before_creating(ruleset, "clientLimit", check)

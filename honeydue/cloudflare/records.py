@@ -13,14 +13,14 @@ import pulumi
 import pulumi_cloudflare as cloudflare
 
 from honeydue.clients.cloudflare import CREATED_BY
-from honeydue.clients.pulumi import state
-from honeydue.config.operation import is_rollback
+from honeydue.cloudflare.zone_plan import ZonePlan
 from honeydue.hetzner.addresses import NodeAddress
 
 
 @dataclass(frozen=True, kw_only=True)
 class DnsArgs:
     zone_id: str
+    plan: ZonePlan
     hosts: Mapping[str, str]
     """Maps each hostname to the name of its DNS records, which is normally the same.
 
@@ -51,27 +51,23 @@ class Dns(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:cloudflare:Dns", name, None, opts)
         self.records = []
-        existing = {server["name"] for server in state.of_type("server:Server")}
-        in_state = {entry["urn"].rpartition("::")[2] for entry in state.resources()}
         for host, record_name in args.hosts.items():
             for node in args.addresses:
                 # Pulumi deletes a record before its server only with this direct dependency.
                 # No input comes from the server, or a new server would replace the record.
-                # A rollback creates no server, and a dependency on a missing one breaks the state.
                 after = list(args.after)
-                if node.name in (existing if is_rollback() else args.servers):
+                if node.name in args.servers:
                     after.append(args.servers[node.name])
+                dns_name = f"{node.name}.{record_name}" if node.name in args.down else record_name
                 contents = {"A": node.ipv4}
                 # Deleting the records of version 3.1 would make a rollback depend on Cloudflare.
-                if is_rollback() and f"{host}-{node.name}-aaaa" in in_state:
+                if args.plan.is_offline and f"{host}-{node.name}-aaaa" in args.plan.ipv6_records:
                     contents["AAAA"] = node.ipv6
                 for kind, content in contents.items():
                     record = cloudflare.DnsRecord(
                         f"{host}-{node.name}-{kind.lower()}",
                         zone_id=args.zone_id,
-                        name=f"{node.name}.{record_name}"
-                        if node.name in args.down
-                        else record_name,
+                        name=dns_name,
                         type=kind,
                         content=content,
                         proxied=True,  # the nodes' firewall lets only Cloudflare in
@@ -81,7 +77,7 @@ class Dns(pulumi.ComponentResource):
                             parent=self,
                             depends_on=after,
                             # `ops nodes` and `ops move` rename records.
-                            ignore_changes=["name"] if is_rollback() else None,
+                            ignore_changes=["name"] if args.plan.is_offline else None,
                         ),
                     )
                     self.records.append(record)

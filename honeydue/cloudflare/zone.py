@@ -11,6 +11,7 @@ import pulumi_cloudflare as cloudflare
 import pulumi_tls as tls
 
 from honeydue.cloudflare import check_zone
+from honeydue.cloudflare.zone_plan import ZonePlan
 from honeydue.config.models.dns import DnsSettings
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the maximum for Cloudflare's Origin CA
@@ -19,6 +20,7 @@ ORIGIN_DAYS: Final = 5475  # fifteen years, the maximum for Cloudflare's Origin 
 @dataclass(frozen=True, kw_only=True)
 class ZoneArgs:
     dns: DnsSettings
+    plan: ZonePlan
     hosts: Sequence[str]
     token: str = field(repr=False)
     shared: bool
@@ -74,8 +76,10 @@ class Zone(pulumi.ComponentResource):
         return self._setting("ssl", dns.ssl, after) if dns.manage_zone else after
 
     def _setting(self, setting: str, value: str | int, *after: pulumi.Resource) -> pulumi.Resource:
-        zone = check_zone.ZoneAccess(self._args.token, self._args.dns.zone_id)
-        check_zone.warn_of_other_hosts(zone, self._args.hosts, setting, value)
+        plan = self._args.plan
+        if not plan.is_offline and plan.settings.get(setting) != value:
+            zone = check_zone.ZoneAccess(self._args.token, self._args.dns.zone_id)
+            check_zone.warn_of_other_hosts(zone, self._args.hosts, setting, value)
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
         return cloudflare.ZoneSetting(
             f"{self._name}-{setting.replace('_', '-')}",

@@ -109,12 +109,3 @@ def current() -> Operation:
     except ValidationError:
         what = f"the environment variable {OPERATION} is reserved for `ops`"
         raise OpsError(what, f"unset {OPERATION}") from None
-
-
-def is_rollback() -> bool:
-    operation = current()
-    return isinstance(operation, Restore) and operation.is_rollback
-
-
-def is_rebuild() -> bool:
-    return current().action == "rebuild"

@@ -17,12 +17,11 @@ from pydantic import SecretStr
 from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import is_known
 from honeydue.config.models.cluster import ClusterSettings, NodeSettings
-from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.errors import FIX, NodeError, OpsError
-from honeydue.hetzner import outage, stock
+from honeydue.hetzner import stock
+from honeydue.hetzner.server_plan import ServerPlan
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
 
@@ -53,51 +52,51 @@ class Project:
 
 
 async def read_project(
-    token: SecretStr, cluster: ClusterSettings, labels: Mapping[str, str]
+    token: SecretStr, plan: ServerPlan, labels: Mapping[str, str]
 ) -> Project | None:
     """Fetch the project's servers from Hetzner.
 
-    A rollback skips the request and returns None. If the request fails, warn and return None, or
+    Return None if the servers are frozen. If the request fails, warn and return None, or
     raise OpsError if this run needs to create servers.
     """
-    if is_rollback():
+    if plan.is_frozen:
         return None
     secret = token.get_secret_value()
     try:
         return await asyncio.to_thread(Project.read, Hetzner(secret, optional=True), labels)
     except OpsError as error:
-        if not new_servers(cluster):
+        if not plan.new:
             pulumi.log.warn(f"could not check the servers: {error.what}")
             return None
     return await asyncio.to_thread(Project.read, Hetzner(secret), labels)
 
 
-def new_servers(cluster: ClusterSettings) -> set[str]:
-    """Return the names of the servers that this Pulumi run will create."""
-    known = {server["name"] for server in state.of_type("server:Server")}
-    return {node.name for node in cluster.nodes} - known - outage.skipped_servers(cluster).keys()
-
-
 async def check(
-    project: Project, cluster: ClusterSettings, k3s: str, pki: Pki, hetzner: Hetzner
+    project: Project,
+    cluster: ClusterSettings,
+    plan: ServerPlan,
+    *,
+    k3s: str,
+    pki: Pki,
+    hetzner: Hetzner,
 ) -> None:
     """Run all preview checks on the servers. Raise NodeError if one fails."""
-    if not await is_known(pki.password):
+    if not await is_known(pki.password) and not plan.replaces_lost:
         refuse_new_keys(project, pulumi.get_stack())
-    refuse_changed(cluster, project, can_replace=not outage.is_creation_unfinished())
-    if not is_rebuild():  # A rebuild corrects both.
-        refuse_stranded_addresses(cluster, project)
-        refuse_vanished(project)
-    await describe_new(cluster, k3s, project, hetzner)
+    refuse_changed(cluster, project, can_replace=not plan.is_creation_unfinished)
+    if not plan.replaces_lost:  # A rebuild corrects both.
+        refuse_stranded_addresses(cluster, plan, project)
+        refuse_vanished(plan, project)
+    await describe_new(cluster, plan, k3s, project, hetzner)
 
 
 def refuse_new_keys(project: Project, stack: str) -> None:
-    """Raise NodeError if the cluster already has servers, unless it is being rebuilt.
+    """Raise NodeError if the cluster already has servers.
 
     Call this when Pulumi plans to generate new CA keys and tokens, which the existing servers would
     not accept.
     """
-    if project.ours and not is_rebuild():  # A rebuild reinstalls them with the new keys.
+    if project.ours:
         servers = ", ".join(sorted(project.ours))
         raise NodeError(
             f"this plan would generate new keys for the cluster on {servers}, which would lock "
@@ -152,12 +151,12 @@ def _changes(
     return [(setting, old, new) for setting, old, new in values if old != new]
 
 
-def refuse_stranded_addresses(cluster: ClusterSettings, project: Project) -> None:
+def refuse_stranded_addresses(cluster: ClusterSettings, plan: ServerPlan, project: Project) -> None:
     """Raise NodeError if a new node already has primary IPs in another location."""
-    delivered = {*project.names, *outage.joined_servers(state.resources())}
+    delivered = {*project.names, *plan.joined}
     wanted = {node.name: cluster.location_of(node) for node in cluster.nodes}
-    for address in state.of_type(":PrimaryIp"):
-        name, old = address["name"].rpartition("-")[0], address.get("location")
+    for address, old in plan.address_locations.items():
+        name = address.rpartition("-")[0]
         if name not in delivered and wanted.get(name, old) != old:
             raise NodeError(
                 f"the location of {name} in honeydue:cluster is {wanted[name]}, but an earlier run "
@@ -166,12 +165,12 @@ def refuse_stranded_addresses(cluster: ClusterSettings, project: Project) -> Non
             )
 
 
-def refuse_vanished(project: Project) -> None:
+def refuse_vanished(plan: ServerPlan, project: Project) -> None:
     """Raise NodeError if Pulumi's state has a server that disappeared before it joined.
 
     The provider records a server as soon as Hetzner accepts the order, which can still fail.
     """
-    if names := ", ".join(sorted(outage.not_joined() - project.names)):
+    if names := ", ".join(sorted(plan.not_joined - project.names)):
         raise NodeError(
             f"Pulumi's state contains {names}, but Hetzner has no such server. Its order failed "
             "after it was accepted, or it was deleted before it joined the cluster",
@@ -180,13 +179,13 @@ def refuse_vanished(project: Project) -> None:
 
 
 async def describe_new(
-    cluster: ClusterSettings, k3s: str, project: Project, hetzner: Hetzner
+    cluster: ClusterSettings, plan: ServerPlan, k3s: str, project: Project, hetzner: Hetzner
 ) -> None:
     """Log the cost of new servers, and warn about availability, limits and an outdated K3s."""
     if not project.ours and (old := end_of_life_warning(k3s)):
         fix = f"{suggest.pulumi('config rm honeydue:k3s')} && {suggest.ops('init')}"
         pulumi.log.warn(f"{old}\n  fix: {fix}")
-    created = new_servers(cluster) - project.names
+    created = plan.new - project.names
     new = {
         node.name: (node.server_type, cluster.location_of(node))
         for node in cluster.nodes

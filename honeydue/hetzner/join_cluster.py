@@ -15,14 +15,12 @@ from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
 from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
-from honeydue.config.operation import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NodeError, OpsError
-from honeydue.hetzner import outage
-from honeydue.hetzner.check_plan import Project, new_servers
+from honeydue.hetzner.check_plan import Project
+from honeydue.hetzner.server_plan import ServerPlan
 from honeydue.k3s.releases import K3s, check_step
 from honeydue.local.waiting import Report, wait_until
 
@@ -37,7 +35,7 @@ After this timeout `pulumi up` continues anyway, because its remaining changes m
 """
 
 
-def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
+def cluster_exists(cluster: ClusterSettings, plan: ServerPlan, project: Project | None) -> bool:
     """Return True if a K3s cluster already exists, in which case all new servers must join it.
 
     If Hetzner's servers could not be listed (`project` is None), assume that the cluster exists.
@@ -45,20 +43,14 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
     Managers that an unfinished first run has left behind are still waiting for the bootstrap node.
     If they did form a cluster, that node joins it, because node.sh tries every manager first.
     """
-    if outage.is_rebuild_unfinished(state.resources()):
+    if plan.is_cluster_discarded:
         return False
     if project is None:
         return True
     others = project.managers.keys() - {cluster.bootstrap_node.name}
-    if outage.is_creation_unfinished():
-        others -= {node.name for node in cluster.managers} - _ordered_to_bootstrap()
+    if plan.is_creation_unfinished:
+        others -= {node.name for node in cluster.managers} - plan.bootstrap_nodes
     return bool(others)
-
-
-def _ordered_to_bootstrap() -> set[str]:
-    """Return the servers that were created as the bootstrap node, whatever the config says now."""
-    inputs = (entry["inputs"] for entry in state.resources())
-    return {server["name"] for server in inputs if "FOUNDER=true\n" in server.get("userData", "")}
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
@@ -80,10 +72,12 @@ def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv
 
 async def check_cluster_and_remove_lost_nodes(
     cluster: ClusterSettings,
-    k3s: str,
+    plan: ServerPlan,
     running: pulumi.Output[Mapping[str, Node]],
     client: pulumi.Output[Cluster],
     at_hetzner: pulumi.Output[Project | None],
+    *,
+    k3s: str,
 ) -> None:
     """Check the planned node changes, and remove Kubernetes nodes whose servers no longer exist.
 
@@ -94,18 +88,18 @@ async def check_cluster_and_remove_lost_nodes(
     for node in nodes.values():
         if not node.ready:
             pulumi.log.warn(f"{node.name} is not Ready\n  fix: {suggest.ops('status')}")
-    if is_rollback() or outage.is_rebuild_unfinished(state.resources()):
+    if plan.is_frozen or plan.is_cluster_discarded:
         return
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
     project = await peek(at_hetzner)
     api = await peek(client)
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
-        for name in _nodes_to_remove(cluster, nodes.keys() - project.names):
+        for name in _nodes_to_remove(cluster, plan, nodes.keys() - project.names):
             await asyncio.to_thread(remove_lost_node, api, name, _log_progress)
 
 
-def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
+def _nodes_to_remove(cluster: ClusterSettings, plan: ServerPlan, lost: set[str]) -> list[str]:
     """Return which of the `lost` nodes, whose servers are gone, to remove from Kubernetes.
 
     If this Pulumi run creates servers, return all lost nodes, because a dead member would keep new
@@ -114,7 +108,7 @@ def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
     """
     if pulumi.runtime.is_dry_run():
         return []
-    if lost and not new_servers(cluster):
+    if lost and not plan.new:
         return sorted(lost - {node.name for node in cluster.nodes})
     return sorted(lost)
 
@@ -168,6 +162,8 @@ async def wait(
     ids: Mapping[str, str],
     api: Cluster,
     agent_key: str,
+    *,
+    plan: ServerPlan,
 ) -> Mapping[str, str]:
     """Wait until every new Hetzner server has joined the cluster and can serve traffic.
 
@@ -177,11 +173,10 @@ async def wait(
     `ids` maps node names to server IDs, and is returned unchanged. `project` lists the servers that
     existed when this Pulumi run started.
     """
-    joined = outage.joined_servers(state.resources()).values()
-    names = [name for name in ids if ids[name] not in joined]
+    names = [name for name in ids if ids[name] not in plan.joined.values()]
     if not names:
         return ids
-    if is_rebuild():  # A rebuild will route traffic to them, whatever their age.
+    if plan.replaces_lost:  # A rebuild will route traffic to them, whatever their age.
         await asyncio.to_thread(_wait, api, names, BOOT_SECONDS, agent_key)
         return ids
     if not project or all(_is_old(project, name) for name in names):
@@ -191,7 +186,7 @@ async def wait(
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
         # In a resumed first run, older servers could not join before the bootstrap node existed.
-        awaited = names if outage.is_creation_unfinished() else list(new)
+        awaited = names if plan.is_creation_unfinished else list(new)
         await asyncio.to_thread(_wait, api, awaited, left, agent_key)
     return ids
 
@@ -202,6 +197,8 @@ async def reinstall(
     ids: Mapping[str, str],
     api: Cluster,
     agent_key: str,
+    *,
+    plan: ServerPlan,
 ) -> Mapping[str, str]:
     """Reinstall the existing servers when `ops rebuild` replaces the whole cluster.
 
@@ -215,7 +212,7 @@ async def reinstall(
         hetzner.reinstall(server, NODE_IMAGE, user_data[name])
         hetzner.protect(hetzner.server_by_id(int(ids[name])), on=is_protected(server))
 
-    old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
+    old = ids.keys() & plan.existing.keys()
     await asyncio.to_thread(power_off, hetzner, old, _log_progress)
     await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
     await asyncio.to_thread(_wait, api, list(ids), BOOT_SECONDS, agent_key)

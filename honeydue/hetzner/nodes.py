@@ -12,15 +12,14 @@ from pydantic import SecretStr
 
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node
-from honeydue.clients.pulumi import state
 from honeydue.clients.registry import Credentials
 from honeydue.config.models.cluster import ClusterSettings, Operator
-from honeydue.config.operation import is_rollback
 from honeydue.hetzner import check_plan, join_cluster, outage
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
 from honeydue.hetzner.leave_cluster import NodeRemoval
 from honeydue.hetzner.network import Network, NetworkArgs
+from honeydue.hetzner.server_plan import ServerPlan
 from honeydue.hetzner.servers import Servers, ServersArgs
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import K3s
@@ -29,6 +28,7 @@ from honeydue.k3s.releases import K3s
 @dataclass(frozen=True, kw_only=True)
 class NodesArgs:
     cluster: ClusterSettings
+    plan: ServerPlan
     labels: dict[str, str]
     protect: bool
     token: SecretStr
@@ -55,13 +55,12 @@ class Nodes(pulumi.ComponentResource):
         self, name: str, args: NodesArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__(outage.NODES, name, None, opts)
-        cluster = args.cluster
+        cluster, plan = args.cluster, args.plan
         child = pulumi.ResourceOptions(parent=self)
         hetzner = Hetzner(args.token.get_secret_value())
         project: pulumi.Output[Any] = pulumi.Output.from_input(
-            check_plan.read_project(args.token, cluster, args.labels)
+            check_plan.read_project(args.token, plan, args.labels)
         )
-        skipped = outage.skipped_servers(cluster)
         network_args = NetworkArgs(cluster=cluster, labels=args.labels, protect=args.protect)
         network = Network(name, network_args, child)
         firewall_args = FirewallArgs(
@@ -80,15 +79,17 @@ class Nodes(pulumi.ComponentResource):
             firewall_id=firewall.id,
             addresses=args.addresses,
             pki=args.pki,
-            cluster_exists=project.apply(lambda known: join_cluster.cluster_exists(cluster, known)),
+            cluster_exists=project.apply(
+                lambda known: join_cluster.cluster_exists(cluster, plan, known)
+            ),
             managers=project.apply(lambda known: join_cluster.managers(cluster, known)),
             registry=args.registry,
             ssh_public_key=args.operator.ssh_public_key,
             protect=args.protect,
-            skipped=skipped,
+            skipped=plan.skipped,
             after=_when_done(
                 join_cluster.check_cluster_and_remove_lost_nodes(
-                    cluster, args.k3s, args.running, args.api, project
+                    cluster, plan, args.running, args.api, project, k3s=args.k3s
                 )
             ),
             # `pulumi destroy` fails on a resource that has hooks.
@@ -97,11 +98,15 @@ class Nodes(pulumi.ComponentResource):
         declared = Servers(name, servers_args, child)
         self.servers = declared.by_name
         servers = list(self.servers.values())
-        if is_rollback():
+        if plan.is_frozen:
+            # No server is created, and a dependency on a missing one would break the state.
+            self.servers = {
+                node: self.servers[node] for node in self.servers if node not in plan.new
+            }
             self.ready = []  # A lost server must not block a rollback.
             return  # Without new outputs, the state keeps `joined`.
         ids: pulumi.Output[Any] = pulumi.Output.all(
-            **skipped, **{name: server.id for name, server in self.servers.items()}
+            **plan.skipped, **{name: server.id for name, server in self.servers.items()}
         )
         if pulumi.runtime.is_dry_run():
             self.ready = servers
@@ -109,18 +114,20 @@ class Nodes(pulumi.ComponentResource):
 
             async def check(known: check_plan.Project | None) -> Any:
                 if known:
-                    await check_plan.check(known, cluster, args.k3s, args.pki, hetzner)
+                    await check_plan.check(
+                        known, cluster, plan, k3s=args.k3s, pki=args.pki, hetzner=hetzner
+                    )
 
             project.apply(check)
         else:
             created = pulumi.Output.all(ids, args.api, args.pki.agent_key)
-            if outage.is_rebuild_unfinished(state.resources()):
+            if plan.is_cluster_discarded:
                 joined = pulumi.Output.all(created, declared.user_data).apply(
-                    lambda known: join_cluster.reinstall(hetzner, known[1], *known[0])
+                    lambda known: join_cluster.reinstall(hetzner, known[1], *known[0], plan=plan)
                 )
             else:
                 joined = pulumi.Output.all(created, project).apply(
-                    lambda known: join_cluster.wait(hetzner, known[1], *known[0])
+                    lambda known: join_cluster.wait(hetzner, known[1], *known[0], plan=plan)
                 )
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({"joined": joined})

@@ -13,7 +13,6 @@ from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.config.operation import is_rollback
 from honeydue.k3s import go_yaml
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
@@ -50,6 +49,8 @@ class TraefikArgs:
     cidrs: pulumi.Input[Sequence[str]]
     api: pulumi.Output[Cluster]
     k3s: pulumi.Input[str]
+    waits: bool
+    """Whether an update waits until K3s has applied the chart's values."""
 
 
 class Traefik(pulumi.ComponentResource):
@@ -93,7 +94,7 @@ class Traefik(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, depends_on=before),
         )
         self.applied = config
-        if not pulumi.runtime.is_dry_run() and not is_rollback():
+        if not pulumi.runtime.is_dry_run() and args.waits:
             expected = values.apply(lambda v: str(v["deployment"]["annotations"][VALUES]))
             written = pulumi.Output.all(args.api, expected, config.id)
             applied: pulumi.Output[Any] = written.apply(lambda known: chart_job.wait(*known[:2]))

@@ -16,10 +16,9 @@ from lightkube.resources.core_v1 import ConfigMap
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.client import Kubernetes, Manifest, name_in
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import Service, Services
 from honeydue.config.models.settings import Move, Settings
-from honeydue.config.operation import is_rollback
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.moving.records import parked, serving_cluster, side_of
 from honeydue.release.run.standby import Standby
@@ -59,28 +58,32 @@ class Scaling:
         return {**manifest, "spec": {**manifest["spec"], field: value}}
 
 
-def read(settings: Settings) -> Standby:
+def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
     """Return the hostnames and background workers that the old cluster still handles.
 
     Call this before declaring any resource. Raises OpsError if this Pulumi run would switch traffic
     or workers between the clusters, which only `ops move` may do.
+
+    Settings `from_history` may predate the last `ops move`. The cluster's record of the move then
+    overrides them, and Cloudflare is not queried.
     """
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
-    in_state = {record["name"] for record in state.of_type(":DnsRecord")}
+    in_state = {record["name"] for record in previous.of_type(":DnsRecord")}
     names = {host: parked("new", host, zone) for host in hosts}
     waiting = [host for host in hosts if names[host] in in_state]
     if not (move or waiting) or not hosts:
         return Standby()
-    if (records := _records(settings)) is not None:
+    records = None if from_history else _records(settings)
+    if records is not None:
         check_traffic(move, serving_cluster(hosts[0], records, zone))
         # A host added to the services config later also waits for the next `ops move`.
         old = {record.name for record in records if side_of(record) == "old"}
         waiting = [
             host for host in hosts if host in old or serving_cluster(host, records, zone) == "old"
         ]
-    kubeconfig = state.outputs().get("adminKubeconfig")
+    kubeconfig = previous.kubeconfig
     written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}
-    if move and written and is_rollback():  # The state may predate the last `ops move`.
+    if move and written and from_history:
         move = move.model_copy(update={key: written[key] for key in ("users", "worker")})
     check_progress(move, written)
     if not move:
@@ -164,9 +167,7 @@ def _outdated(actual: str, to: str | None) -> OpsError:
 
 
 def _records(settings: Settings) -> list[Record] | None:
-    """Return the zone's DNS records, or None during a rollback or if Cloudflare is unreachable."""
-    if is_rollback():
-        return None
+    """Return the zone's DNS records, or None if Cloudflare is unreachable."""
     token = settings.cloudflare_token.get_secret_value()
     try:
         return Cloudflare(token, settings.dns.zone_id, optional=True).records()

@@ -11,7 +11,6 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.config import operation
 from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError
 from honeydue.health import requests
@@ -97,12 +96,14 @@ def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
     write_file()
 
 
-def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:
+def run_up(
+    stack: Stack, title: str, clock: Clock, *, builds: bool = True, exclude: Sequence[str] = ()
+) -> None:
     """Run `pulumi up`, and print its progress and any warnings that the preview did not show."""
     shown = set(stack.engine.warnings)
 
     def show(event: EngineEvent) -> None:
-        if line := progress_in(event):
+        if line := progress_in(event, builds=builds):
             clock.say_once(line)
             describe(line)
         elif (warning := _warning_in(event)) and warning not in shown:
@@ -112,11 +113,11 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
 
-def progress_in(event: EngineEvent) -> str:
+def progress_in(event: EngineEvent, *, builds: bool = True) -> str:
     """Return the progress message for this engine event, or "" if it has none."""
     step = event.resource_pre_event.metadata if event.resource_pre_event else None
     if step and "Command::release" in step.urn and step.op.value.startswith("create"):
-        return "" if operation.is_rollback() else "building any images that are not in the registry"
+        return "building any images that are not in the registry" if builds else ""
     diagnostic = event.diagnostic_event
     if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral:
         line = sanitize(without_marks(diagnostic.message))

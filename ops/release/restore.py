@@ -28,7 +28,10 @@ def run_restore(stack: Stack, live: Live, plan: Plan, clock: Clock) -> None:
     """
     with stack.draft(empty=plan.is_rollback) as draft, live.running(plan.operation):
         title = f"{plan.operation.action} to {plan.target}"
-        run_up(draft, title, clock, exclude=[_HETZNER] if plan.is_rollback else [])
+        if plan.is_rollback:
+            run_up(draft, title, clock, builds=False, exclude=[_HETZNER])
+        else:
+            run_up(draft, title, clock)
 
 
 def finish_rollback(stack: Stack, before: History) -> None:

@@ -202,7 +202,7 @@ def test_an_interrupted_program_prints_no_traceback() -> None:
     """test_abandoned_program.py tests the other ways in which a program can end."""
     script = """
 import runpy, unittest.mock
-with unittest.mock.patch("honeydue.release.run.inputs.read_plan", side_effect=KeyboardInterrupt):
+with unittest.mock.patch("honeydue.release.run.inputs.read_inputs", side_effect=KeyboardInterrupt):
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]

@@ -7,7 +7,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.config.operation import OPERATION, Restore
+from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
 from rehearsal.clouds.cloudflare import FakeCloudflare, public
 from tests.support import sample
@@ -83,9 +83,15 @@ def test_a_rollback_calls_no_vendor_api(
     states = [run(change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
         monkeypatch.setattr(app, "respond", requests.append)
-    monkeypatch.setenv(OPERATION, Restore(action="rollback", revision=1).model_dump_json())
+    rollback = Restore(action="rollback", revision=1)
     for state in states:
-        after = rerun(monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state)
+        after = rerun(
+            monkeypatch,
+            sample.env("EMAIL_PORT", "2525"),
+            preview=preview,
+            state=state,
+            operation=rollback,
+        )
         for name in ("workloads-api", "infrastructure"):
             assert after.named(name).inputs == state.named(name).inputs, "the file does not count"
     assert requests == []

@@ -19,8 +19,11 @@ import pytest
 from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.clients.kubernetes.client import Response
 from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.pulumi.state import reading_from
+from honeydue.config.operation import OPERATION, Operation
 from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
+from ops.pulumi.engine import variables
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY
@@ -28,6 +31,7 @@ from tests.support import sample
 from tests.support.hetzner_cloud import Running, running
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Outputs, Recorded, Recording, record
+from tests.support.state import serve_export
 from tests.support.steps import Steps
 
 MAIN = REPOSITORY / "__main__.py"
@@ -94,6 +98,7 @@ def rerun(
     preview: bool = False,
     outputs: Outputs = vendor,
     state: Iterable[Recorded] = (),
+    operation: Operation | None = None,
     steps: Steps | None = None,
     stack: str = "prod",
 ) -> Recording:
@@ -102,19 +107,18 @@ def rerun(
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes, stack=stack)
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
-    monkeypatch.setattr(
-        "honeydue.clients.pulumi.state.resources_now",
-        lambda *_: [
-            {"id": resource.outputs.get("id", resource.name), **vars(resource)}
-            for resource in state
-        ],
-    )
-    return record(
-        lambda: runpy.run_path(str(MAIN)),
-        outputs=outputs,
-        preview=preview,
-        stack=stack,
-    )
+    entries = [{"id": item.outputs.get("id", item.name), **vars(item)} for item in state]
+    deployment = {"resources": entries}
+
+    def program() -> None:
+        """Pass the state and the operation in the way that `ops` does."""
+        passed = operation.model_dump_json() if operation else ""
+        with reading_from(lambda: deployment), variables(**{OPERATION: passed}):
+            runpy.run_path(str(MAIN))
+
+    with tempfile.TemporaryDirectory() as folder, monkeypatch.context() as patch:
+        serve_export(patch, Path(folder), deployment)
+        return record(program, outputs=outputs, preview=preview, stack=stack)
 
 
 def shows(text: str, secret: str) -> bool:

@@ -1,12 +1,15 @@
-"""Runs a piece of the program under Pulumi's mocks, starting from a given state."""
+"""Builds entries of Pulumi's state, and fakes its export."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import json
+import os
+from pathlib import Path
 from typing import Any
 
+import pytest
+
 from honeydue.clients.pulumi import state
-from tests.support.recording import Outputs, Recording, no_outputs, record
 
 
 def entry(type_: str, name: str, /, **outputs: Any) -> state.Entry:
@@ -15,18 +18,9 @@ def entry(type_: str, name: str, /, **outputs: Any) -> state.Entry:
     return {"urn": urn, "type": type_, "id": name, "inputs": outputs, "outputs": outputs}
 
 
-def record_from(
-    entries: Iterable[state.Entry],
-    program: Callable[[], object],
-    *,
-    outputs: Outputs = no_outputs,
-    preview: bool = False,
-) -> Recording:
-    """Record `program`, and give it the state in the way that `ops` does."""
-
-    def with_state() -> None:
-        with state.reading_from(lambda: {"resources": list(entries)}):
-            state.start_reading()
-        program()
-
-    return record(with_state, outputs=outputs, preview=preview, stack="prod")
+def serve_export(monkeypatch: pytest.MonkeyPatch, folder: Path, deployment: object) -> None:
+    """Fake `pulumi stack export`, with which a targeted run sees whether it changed the cluster."""
+    (folder / "pulumi.json").write_text(json.dumps({"deployment": deployment}, default=list))
+    (folder / "pulumi").write_text('#!/bin/sh\ncat "$0.json"\n')
+    (folder / "pulumi").chmod(0o755)
+    monkeypatch.setenv("PATH", str(folder), prepend=os.pathsep)

@@ -71,4 +71,3 @@ class Steps:
             "release.run.old_workloads.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
-        monkeypatch.setattr("honeydue.clients.pulumi.state.objects", list)

@@ -6,10 +6,11 @@ The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import pulumi
@@ -27,9 +28,29 @@ _BEFORE_VERSION_3: Final = (":NetworkPolicy::policies-allow-dns", ":Stash::relea
 
 Entry = dict[str, Any]
 """A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
-_exports: Final[dict[str, Future[list[Entry]]]] = {}
-"""The running or completed state export of each stack, by stack name."""
 _source: Final[ContextVar[Callable[[], dict[str, Any]]]] = ContextVar("source")
+
+
+@dataclass(frozen=True)
+class State:
+    """The resources in Pulumi's state at one moment."""
+
+    resources: Sequence[Entry] = field(default=(), repr=False)
+
+    def of_type(self, name: str) -> list[Mapping[str, Any]]:
+        """Return the outputs of each resource whose type ends with `name`, such as `:Server`."""
+        return [entry["outputs"] for entry in self.resources if entry["type"].endswith(name)]
+
+    @property
+    def objects(self) -> list[Entry]:
+        """The Kubernetes resources."""
+        return [entry for entry in self.resources if entry["type"].startswith("kubernetes:")]
+
+    @property
+    def kubeconfig(self) -> str | None:
+        """The admin's kubeconfig from the stack outputs. None before the first update."""
+        roots = self.of_type(ROOT)
+        return roots[0].get("adminKubeconfig") if roots else None
 
 
 @contextmanager
@@ -45,24 +66,23 @@ def reading_from(source: Callable[[], dict[str, Any]]) -> Iterator[None]:
         _source.reset(token)
 
 
-def start_reading() -> None:
-    """Start `pulumi stack export` in the background.
-
-    Call this once each time the Pulumi program starts, before the other functions of this module.
-    """
+def start_reading() -> Future[State]:
+    """Run `read` in the background."""
     pool = ThreadPoolExecutor(1)
-    _exports[pulumi.get_stack()] = pool.submit(copy_context().run, resources_now, _source.get(None))
+    reading = pool.submit(copy_context().run, read, _source.get(None))
     pool.shutdown(wait=False)
+    return reading
 
 
-def resources_now(source: Callable[[], dict[str, Any]] | None = None) -> list[Entry]:
-    """Export Pulumi's current state and return its resources. Raises OpsError.
+def read(source: Callable[[], dict[str, Any]] | None = None) -> State:
+    """Export Pulumi's current state, unless `source` provides it. Raises OpsError.
 
     Resources that were replaced and only await deletion are omitted.
     """
     deployment = source() if source else _export()
-    entries = sorted(deployment["resources"], key=lambda entry: entry["urn"])
-    return [{"inputs": {}, "outputs": {}, **entry} for entry in entries if not entry.get("delete")]
+    entries = [entry for entry in deployment["resources"] if not entry.get("delete")]
+    entries.sort(key=lambda entry: entry["urn"])
+    return State([{"inputs": {}, "outputs": {}, **entry} for entry in entries])
 
 
 def _export() -> dict[str, Any]:
@@ -100,23 +120,3 @@ def parse(exported: str) -> dict[str, Any]:
 def _unwrap(value: dict[str, Any]) -> Any:
     is_secret = SECRET.items() <= value.items()
     return json.loads(value["plaintext"], object_hook=_unwrap) if is_secret else value
-
-
-def resources() -> list[Entry]:
-    """Return the resources in Pulumi's state when this update or preview began. Raises OpsError."""
-    return _exports[pulumi.get_stack()].result()
-
-
-def outputs() -> Mapping[str, Any]:
-    """Return the stack outputs stored in Pulumi's state. There are none before the first update."""
-    return next(iter(of_type(ROOT)), {})
-
-
-def of_type(name: str) -> list[Mapping[str, Any]]:
-    """Return the outputs of each resource whose type ends with `name`, such as `server:Server`."""
-    return [entry["outputs"] for entry in resources() if entry["type"].endswith(name)]
-
-
-def objects() -> list[Entry]:
-    """Return the Kubernetes resources in Pulumi's state."""
-    return [entry for entry in resources() if entry["type"].startswith("kubernetes:")]

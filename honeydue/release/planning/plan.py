@@ -44,7 +44,7 @@ class Plan:
 
     @property
     def is_rollback(self) -> bool:
-        return isinstance(self.operation, Restore) and self.operation.is_rollback
+        return self.operation.is_rollback
 
     @property
     def code_only(self) -> bool:

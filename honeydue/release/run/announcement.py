@@ -7,7 +7,6 @@ from pathlib import Path
 import pulumi
 
 from honeydue import suggest
-from honeydue.config import operation
 from honeydue.config.models import alerts, services
 from honeydue.images.checkout import Checkout
 from honeydue.release.drift import detection
@@ -16,7 +15,7 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render, summarize
 
 
-def announce(plan: Plan) -> None:
+def announce(plan: Plan, *, with_dangers: bool) -> None:
     """Print the planned changes. Warn about risky ones, and about drift that will remain."""
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
@@ -27,7 +26,7 @@ def announce(plan: Plan) -> None:
                 f"{problem.about} are {problem.symptom}: {problem.cause}\n  fix: {problem.fix}"
             )
     pulumi.log.info(render(lines))
-    if not operation.is_from_ops():
+    if with_dangers:
         for danger in dangers(plan):
             pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative or ''}".strip())
     if plan.reverts_drift:

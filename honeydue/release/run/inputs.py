@@ -1,18 +1,19 @@
-"""Reads the inputs of a run, and makes its plan: the operation, the settings and the history."""
+"""Reads the inputs of a run, and makes its plan: the operation, the settings and the state."""
 
 from __future__ import annotations
 
 import os
+from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pulumi
 import yaml
 
 from honeydue import suggest
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
+from honeydue.clients.pulumi.state import State
 from honeydue.config import operation, overrides, stacks
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
@@ -26,23 +27,45 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inspection import (
-    connect,
+    Inspection,
+    cluster_of,
+    reused,
     with_live_revisions,
 )
 
 
-def read_plan() -> Plan:
-    """Return the plan of this Pulumi run, which deploys the stack file or restores a release."""
+@dataclass(frozen=True)
+class Inputs:
+    """What a Pulumi run starts from. No other part of the program looks these up."""
+
+    plan: Plan
+    previous: State
+    is_from_ops: bool = False
+    """True if `ops` started this run. It then prints the dangers and the next steps."""
+    ignores_lock: bool = False
+    inspection: Inspection | None = None
+    """The inspection of the cluster that `ops` has shown to the operator."""
+
+
+def read_inputs(export: Future[State]) -> Inputs:
+    """Return the inputs of this run, once the state is exported. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     _name_the_stack_in_advice(stack)
     overrides.refuse_for_a_real_stack(stack)
     wanted = operation.current()
-    history = _read_history()  # First, because a stack that is too old also has invalid settings.
+    previous = export.result()
+    history = _read_history(previous)
     if isinstance(wanted, Restore):
         plan = restore.plan(stack, history, wanted, parsing.decoded(all_config()))
     else:
         plan = Plan(history, load_settings(), wanted)
-    return in_clone(plan, Path.cwd())
+    return Inputs(
+        plan=in_clone(plan, Path.cwd()),
+        previous=previous,
+        is_from_ops=operation.is_from_ops(),
+        ignores_lock=operation.is_set(operation.IGNORE_LOCK),
+        inspection=reused(),
+    )
 
 
 def in_clone(plan: Plan, project: Path) -> Plan:
@@ -84,9 +107,9 @@ def _name_the_stack_in_advice(stack: str) -> None:
         os.environ.setdefault(suggest.STACK, suggest.full_name(stack))
 
 
-def _read_history() -> History:
-    history = store.read_history(state.resources())
-    if history.unfinished and (cluster := connect()):
+def _read_history(previous: State) -> History:
+    history = store.read_history(previous.resources)
+    if history.unfinished and (cluster := cluster_of(previous)):
         with suppress(UnreachableError):  # `inspect_cluster` reports it.
             return with_live_revisions(history, cluster)
     return history

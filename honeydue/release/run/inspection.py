@@ -17,7 +17,7 @@ from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, name_of
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import Entry, State
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection, revert
@@ -37,9 +37,7 @@ class Inspection:
     """False if the cluster was unreachable."""
 
     @staticmethod
-    def of(
-        cluster: Cluster, resources: list[state.Entry], expected: detection.Expected
-    ) -> Inspection:
+    def of(cluster: Cluster, resources: list[Entry], expected: detection.Expected) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
         workloads = revert.workloads(cluster)
         generations = revert.generations(workloads)
@@ -70,6 +68,10 @@ def reusing(inspection: Inspection) -> Iterator[None]:
         _known.pop()
 
 
+def reused() -> Inspection | None:
+    return _known[-1] if _known else None
+
+
 def with_live_revisions(history: History, cluster: Cluster) -> History:
     """Return the release history, noting which unfinished deploys did reach the cluster.
 
@@ -81,25 +83,28 @@ def with_live_revisions(history: History, cluster: Cluster) -> History:
     return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
 
 
-def connect() -> Cluster | None:
-    kubeconfig = state.outputs().get("adminKubeconfig")
-    return Cluster(kubeconfig) if kubeconfig and state.of_type(":Namespace") else None
+def cluster_of(previous: State) -> Cluster | None:
+    """Return a client of the state's cluster, or None if nothing was deployed to it yet."""
+    if previous.kubeconfig and previous.of_type(":Namespace"):
+        return Cluster(previous.kubeconfig)
+    return None
 
 
-def inspect_cluster(expected: detection.Expected) -> Inspection:
-    """Compare the live cluster with Pulumi's state to find drift.
+def inspect_cluster(
+    previous: State, expected: detection.Expected, known: Inspection | None, *, ignores_lock: bool
+) -> Inspection:
+    """Compare the live cluster with Pulumi's state to find drift, unless that is already `known`.
 
     Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
     """
-    if not (cluster := connect()):
+    if not (cluster := cluster_of(previous)):
         return Inspection()
     try:
-        _respect_lock(cluster)
-        if (
-            _known and expected is detection.unmodified
-        ):  # Only the program knows what a move expects.
-            return _known[-1]
-        return Inspection.of(cluster, state.objects(), expected)
+        if not ignores_lock:
+            _respect_lock(cluster)
+        if known and expected is detection.unmodified:  # Only the program knows about a move.
+            return known
+        return Inspection.of(cluster, previous.objects, expected)
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the Pulumi state: {error.what}\n"
@@ -109,14 +114,14 @@ def inspect_cluster(expected: detection.Expected) -> Inspection:
         return Inspection(is_complete=False)
 
 
-def require_no_drift(cluster: Cluster, expected: detection.Expected) -> None:
+def require_no_drift(cluster: Cluster, previous: State, expected: detection.Expected) -> None:
     """Raise OpsError if the cluster has drifted from Pulumi's state.
 
     A deploy normally shows the operator any drift before reverting it. If the cluster was
     unreachable at that point, this later check keeps manual changes from being reverted without
     notice.
     """
-    if drifts := detection.compare(cluster, state.objects(), expected):
+    if drifts := detection.compare(cluster, previous.objects, expected):
         raise OpsError(
             f"{drifts[0].name} has drifted. The plan did not show this, because the cluster was "
             "unreachable at the time. No service was changed",
@@ -126,7 +131,7 @@ def require_no_drift(cluster: Cluster, expected: detection.Expected) -> None:
 
 def _respect_lock(cluster: Cluster) -> None:
     holder = lock.current(cluster)
-    if not holder or holder.killed or operation.is_set(operation.IGNORE_LOCK):
+    if not holder or holder.killed:
         return
     if holder.is_local and holder.process == os.getpid():  # `ops` runs the program itself.
         return

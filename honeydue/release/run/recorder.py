@@ -23,12 +23,13 @@ class Recorder:
     nothing adds no entry.
     """
 
-    def __init__(self, plan: Plan, failing_urls: list[str]) -> None:
+    def __init__(self, plan: Plan, previous: state.State, failing_urls: list[str]) -> None:
         self.history = plan.history
         self.is_targeted = False
         """True once the run is known to skip resources, because of `--target` or `--exclude`."""
         self._plan = plan
-        self._store = Store(state.resources())
+        self._previous = previous
+        self._store = Store(previous.resources)
         self._time = timestamp()
         self._is_saved = False
         self._has_ended = False
@@ -75,7 +76,7 @@ class Recorder:
 
     async def _note_targeted_run(self) -> None:
         """Keep the failed deploy if it may be partly live. Otherwise record only the settings."""
-        has_changed_the_cluster = await asyncio.to_thread(_has_changed_the_cluster)
+        has_changed_the_cluster = await asyncio.to_thread(_has_changed_the_cluster, self._previous)
         if not (self._plan.deploys and (self._is_saved or has_changed_the_cluster)):
             targeted = self._plan.targeted(self._time)
             is_a_change = targeted.revisions[-1].changed or has_changed_the_cluster
@@ -88,8 +89,7 @@ class Recorder:
             await self._store.save("revision-finished", self.history)
 
 
-def _has_changed_the_cluster() -> bool:
+def _has_changed_the_cluster(previous: state.State) -> bool:
     """Return True if this `pulumi up` has created or updated a Kubernetes object."""
-    before = {entry["urn"]: entry["inputs"] for entry in state.objects()}
-    objects = (entry for entry in state.resources_now() if entry["type"].startswith("kubernetes:"))
-    return any(entry["inputs"] != before.get(entry["urn"]) for entry in objects)
+    before = {entry["urn"]: entry["inputs"] for entry in previous.objects}
+    return any(entry["inputs"] != before.get(entry["urn"]) for entry in state.read().objects)

@@ -9,13 +9,13 @@ from typing import Any
 import pulumi
 
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import (
     Amendment,
     Declaration,
     amend_all,
     value_of,
 )
+from honeydue.clients.pulumi.state import State
 from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.planning.plan import Plan
 
@@ -27,7 +27,8 @@ class Resources:
     the first resource is declared.
     """
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, previous: State) -> None:
+        self._previous = previous
         self._declared: dict[pulumi.Resource, Declaration] = {}
         self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
         amend_all(self._watch)
@@ -68,7 +69,7 @@ class Resources:
         """Return the subset of `urns` whose Kubernetes objects this Pulumi run has not updated."""
         if not urns:
             return set()
-        before = {entry["urn"]: entry["outputs"] for entry in state.objects()}
+        before = {entry["urn"]: entry["outputs"] for entry in self._previous.objects}
         found = set()
         for resource in resources:
             if (urn := await value_of(resource.urn)) in urns:

@@ -28,7 +28,6 @@ from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.client import name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import value_of
 from honeydue.config import operation, release_settings
 from honeydue.config.models import middlewares
@@ -38,12 +37,12 @@ from honeydue.local.waiting import Report
 from honeydue.release.drift import detection, revert
 from honeydue.release.history.history import Phase
 from honeydue.release.planning.next_steps import Situation, next_steps, render_tracks
-from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import without_smoke_test
 from honeydue.release.run import old_workloads, pruning
 from honeydue.release.run.announcement import announce
 from honeydue.release.run.background import Background
-from honeydue.release.run.inspection import connect, inspect_cluster, require_no_drift
+from honeydue.release.run.inputs import Inputs
+from honeydue.release.run.inspection import cluster_of, inspect_cluster, require_no_drift
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.resources import Resources
 from honeydue.release.verification import smoke_test
@@ -70,12 +69,19 @@ class ReleaseRun:
     _cluster: Cluster
     _verification: Verification
 
-    def __init__(self, plan: Plan, parked: Collection[str], expected: detection.Expected) -> None:
-        self._inspection = inspect_cluster(expected)
-        self._plan = plan = replace(plan, drifts=self._inspection.drifts)
+    def __init__(
+        self, inputs: Inputs, parked: Collection[str], expected: detection.Expected
+    ) -> None:
+        self._previous = previous = inputs.previous
+        self._is_from_ops = inputs.is_from_ops
+        self._inspection = inspect_cluster(
+            previous, expected, inputs.inspection, ignores_lock=inputs.ignores_lock
+        )
+        self._plan = plan = replace(inputs.plan, drifts=self._inspection.drifts)
         self._expected = expected
         self._hosts = plan.release.hosts - set(parked)
-        self._new_hosts = self._hosts - {record["name"] for record in state.of_type(":DnsRecord")}
+        in_dns = {record["name"] for record in previous.of_type(":DnsRecord")}
+        self._new_hosts = self._hosts - in_dns
         self._has_cluster = False
         self._built = plan
         """The plan with the digests of its images, after the build."""
@@ -84,14 +90,18 @@ class ReleaseRun:
         self._generations: revert.Generations = {}
         self._rollouts: dict[str, list[str]] = {}
 
-        announce(plan)
+        announce(plan, with_dangers=not inputs.is_from_ops)
         has_dead_nodes = self.node_readiness and not all(self.node_readiness.values())
-        if has_dead_nodes and plan.operation.action == "deploy" and (cluster := connect()):
+        if (
+            has_dead_nodes
+            and plan.operation.action == "deploy"
+            and (cluster := cluster_of(previous))
+        ):
             rollout.require_replaceable(cluster, *plan.restarts)
         failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
         self._failing_before = plan.failing_before(failing)
-        self._resources = Resources(plan)
-        self._recorder = Recorder(plan, failing)
+        self._resources = Resources(plan, previous)
+        self._recorder = Recorder(plan, previous, failing)
         self._steps = Background(self._record_failure)
 
     @property
@@ -156,7 +166,7 @@ class ReleaseRun:
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
         if not self._inspection.is_complete:
-            require_no_drift(self._cluster, self._expected)
+            require_no_drift(self._cluster, self._previous, self._expected)
         revert.require_unchanged(self._cluster, self._inspection.generations)
         self._verification.start(report)
         self._drifts = revert.prepare(self._cluster, plan.drifts)
@@ -257,7 +267,7 @@ class ReleaseRun:
 
         Its value is a revision number from the release history.
         """
-        old = rollout.declared_metadata(name).get("annotations", {})
+        old = rollout.declared_metadata(self._previous, name).get("annotations", {})
         if not self._plan.deploys:
             if rollout.CHANGED_BY in old:
                 return {rollout.CHANGED_BY: old[rollout.CHANGED_BY]}
@@ -316,7 +326,7 @@ class ReleaseRun:
         verified = history.rollouts.get(name, [])
         live = rollout.observed(self._cluster, name, report)
         now = rollout.identity(live)
-        is_updated = now[:2] != rollout.declared_identity(name)
+        is_updated = now[:2] != rollout.declared_identity(self._previous, name)
         is_unverified = now != verified if history.unfinished else now[:2] != verified[:2]
         if is_updated or is_reverted or (is_unverified and not self._recorder.is_targeted):
             if self._plan.target:  # Users are waiting for these pods.
@@ -373,7 +383,7 @@ class ReleaseRun:
             rollouts = self._plan.history.rollouts | self._rollouts
             await self._recorder.succeed(self._built.release, rollouts, **results)
             await self._steps.run(partial(self._prune, declared))
-            if (failing := results["failing_services"]) and not operation.is_from_ops():
+            if (failing := results["failing_services"]) and not self._is_from_ops:
                 deployed = self._recorder.history.deployed
                 raise OpsError(f"{deployed} is deployed, but requests to {failing[0]} still fail")
 
@@ -381,7 +391,9 @@ class ReleaseRun:
 
     async def _remove_old_routes(self, declared: set[tuple[str, str]]) -> None:
         services = self._plan.settings.services
-        old_routes = pruning.replaced_ingresses(state.objects(), declared, self._plan.settings)
+        old_routes = pruning.replaced_ingresses(
+            self._previous.objects, declared, self._plan.settings
+        )
         for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.
             await asyncio.to_thread(self._cluster.delete, Ingress, name)
         old_chains = middlewares.chains(self._plan.deployed_services or services)
@@ -425,7 +437,7 @@ class ReleaseRun:
                 what += f"\n  logs and events: {file}"
             await asyncio.to_thread(self._verification.wait_for_canaries)
         fix = "" if isinstance(error, UnreachableError) else error.fix  # The next step is a retry.
-        if operation.is_from_ops():  # It may roll back first.
+        if self._is_from_ops:  # It may roll back first.
             return OpsError(what, fix)
         plan = self._plan
         drifts = self._drifts if self._generations else plan.drifts
@@ -436,7 +448,7 @@ class ReleaseRun:
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan
         history = self._recorder.history
-        objects = [entry["outputs"] for entry in state.objects()]
+        objects = [entry["outputs"] for entry in self._previous.objects]
         removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
         if plan.deploys:  # First, because the cleanup can fail.
             pulumi.log.info(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from honeydue.clients.pulumi.state import State
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import Expected, unmodified
@@ -22,7 +23,7 @@ class Standby:
     expected: Expected = unmodified
 
 
-def read(settings: Settings) -> Standby:
+def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:  # noqa: ARG001
     """Return an empty Standby: no hostname or service awaits migration from an old cluster.
 
     This is the fallback for when the optional migration package, honeydue/moving, has been deleted

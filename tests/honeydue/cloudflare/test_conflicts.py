@@ -12,10 +12,10 @@ import pytest
 from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import Cloudflare, Record
-from honeydue.clients.pulumi import state
 from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.check_conflicts import HostClaim
 from honeydue.cloudflare.zone import Zone, ZoneArgs
+from honeydue.cloudflare.zone_plan import ZonePlan
 from honeydue.errors import OpsError, RefusedError
 from tests.support import recording, sample
 
@@ -65,7 +65,6 @@ def test_the_preview_of_a_new_ssl_mode_lists_the_other_hosts_that_it_affects(
 ) -> None:
     logged: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", logged.append)
-    monkeypatch.setattr(state, "resources", list)
     records = [record(name, "192.0.2.9") for name in (PANEL, "blog.myhoneydue.com")]
     monkeypatch.setattr(Cloudflare, "records", lambda _: records)
     zone_settings = {"ssl": current, "tls_client_auth": "on"}
@@ -73,7 +72,9 @@ def test_the_preview_of_a_new_ssl_mode_lists_the_other_hosts_that_it_affects(
 
     def program() -> None:
         dns = DNS.model_copy(update={"ssl": "strict"})
-        zone = Zone("edge", ZoneArgs(dns=dns, hosts=HOSTS, token="token", shared=True))
+        zone = Zone(
+            "edge", ZoneArgs(dns=dns, plan=ZonePlan(), hosts=HOSTS, token="token", shared=True)
+        )
         zone.set_ssl(after=pulumi.ComponentResource("test:index:Nodes", "nodes"))
 
     recording.record(program, preview=True)

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
-
 import pulumi
 import pytest
 
+from honeydue.clients.pulumi.state import State
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import Zone, ZoneArgs
-from honeydue.config.operation import OPERATION
+from honeydue.cloudflare.zone_plan import ZonePlan, plan_zone
+from honeydue.config.operation import Restore, RestoreAction
 from honeydue.hetzner.addresses import NodeAddress
-from tests.support import sample
-from tests.support.state import record_from
+from tests.support import recording, sample
 
 
 @pytest.mark.usefixtures("vendors")
@@ -20,23 +19,24 @@ def test_a_stack_that_does_not_manage_the_zone_changes_none_of_its_settings() ->
     dns = sample.settings().dns.model_copy(update={"manage_zone": False})
 
     def program() -> None:
-        zone = Zone("edge", ZoneArgs(dns=dns, hosts=[], token="token", shared=False))
+        zone = Zone(
+            "edge", ZoneArgs(dns=dns, plan=ZonePlan(), hosts=[], token="token", shared=False)
+        )
         zone.set_ssl(after=zone)
 
-    assert record_from([], program).all("ZoneSetting") == []
+    assert recording.record(program).all("ZoneSetting") == []
 
 
 @pytest.mark.parametrize(("action", "ignored"), [("rollback", ("name",)), ("repair", ())])
 def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_renamed(
-    monkeypatch: pytest.MonkeyPatch, action: str, ignored: tuple[str, ...]
+    action: RestoreAction, ignored: tuple[str, ...]
 ) -> None:
-    monkeypatch.setenv(OPERATION, json.dumps({"action": action, "revision": 1}))
-
     def program() -> None:
         address, id_ = pulumi.Output.from_input("203.0.113.1"), pulumi.Output.from_input(1)
         node = NodeAddress(name="honeydue-1", ipv4=address, ipv6=address, ipv4_id=id_, ipv6_id=id_)
         args = DnsArgs(
             zone_id="zone",
+            plan=plan_zone(State(), Restore(action=action, revision=1)),
             hosts={"api.myhoneydue.com": "api.myhoneydue.com"},
             addresses=[node],
             servers={},
@@ -46,5 +46,5 @@ def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_ren
         )
         Dns("edge", args)
 
-    records = record_from([], program).all("DnsRecord")
+    records = recording.record(program).all("DnsRecord")
     assert [record.ignore_changes for record in records] == [ignored]

@@ -1,7 +1,4 @@
-"""Test adding and removing nodes through the settings, with a fake Hetzner API.
-
-tests/e2e/test_nodes.py uses Pulumi and a real cluster.
-"""
+"""Test adding and removing nodes through the settings, with a fake Hetzner API."""
 
 from __future__ import annotations
 
@@ -15,19 +12,24 @@ import pytest
 
 from honeydue.clients.hetzner import Hetzner, is_protected
 from honeydue.clients.kubernetes.client import NAME
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import State
+from honeydue.config.operation import Deploy, Operation
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
+from honeydue.hetzner.server_plan import plan_servers
 from honeydue.k3s.cloud_init import render
 from tests.support import sample
 from tests.support.boots import boot
 from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
 from tests.support.hetzner_cloud import BASE, Running
+from tests.support.state import entry
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
 SERVER = "hcloud:index/server:Server"
 KEY = ("tls:index/privateKey:PrivateKey", {"algorithm": "ECDSA"})
+EMPTY = State()
+DEPLOY = Deploy()
 
 
 @pytest.fixture
@@ -37,7 +39,6 @@ def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeClust
         make(hetzner, name)
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
     fake_cluster = FakeCluster()
-    state_has(monkeypatch)
     fake_cluster.own_the_clock(monkeypatch)
     # Real resource hooks require a Pulumi engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
@@ -45,12 +46,8 @@ def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeClust
     return fake_cluster
 
 
-def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
-    entries = [
-        {"type": type_, "id": values.get("name"), "inputs": values, "outputs": values}
-        for type_, values in resources
-    ]
-    monkeypatch.setattr(state, "resources", lambda: entries)
+def state_with(*resources: tuple[str, Any]) -> State:
+    return State([entry(type_, values.get("name", ""), **values) for type_, values in resources])
 
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:
@@ -116,83 +113,90 @@ def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) ->
     assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
 
-def check(*changes: sample.Change, keys_known: bool) -> None:
+def check(
+    *changes: sample.Change, state: State, keys_known: bool, operation: Operation = DEPLOY
+) -> None:
     password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
     settings, pki = sample.settings(*changes), mock.Mock(password=password)
+    plan = plan_servers(settings.cluster, state, operation)
     with mock.patch.object(pulumi, "get_stack", return_value="prod"):
-        asyncio.run(check_plan.check(project(), settings.cluster, settings.k3s, pki, client()))
+        asyncio.run(
+            check_plan.check(
+                project(), settings.cluster, plan, k3s=settings.k3s, pki=pki, hetzner=client()
+            )
+        )
 
 
 @pytest.mark.usefixtures("hetzner")
-def test_a_lost_server_has_no_price_because_up_does_not_create_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_lost_server_has_no_price_because_up_does_not_create_it() -> None:
     joined = ("honeydue:hetzner:Nodes", {"joined": {name: name for name in NODES[1:]}})
-    state_has(monkeypatch, joined, *((SERVER, {"name": name}) for name in NODES[1:]))
+    state = state_with(joined, *((SERVER, {"name": name}) for name in NODES[1:]))
     with mock.patch.object(pulumi.log, "info") as info:
-        check(keys_known=True)
+        check(state=state, keys_known=True)
     assert "EUR 8.99 a month" in info.call_args.args[0]
 
 
 def test_new_keys_are_refused_when_the_cluster_exists(
-    hetzner: Running, monkeypatch: pytest.MonkeyPatch
+    hetzner: Running,
 ) -> None:
-    monkeypatch.setattr("honeydue.clients.pulumi.state.resources", list)
+    state = EMPTY
     hetzner.request("POST", "/servers", {"name": "honeydue-1", **BASE})  # an unmanaged server
-    check(keys_known=False)
+    check(state=state, keys_known=False)
     make(hetzner, "honeydue-2")
-    check(keys_known=True)
+    check(state=state, keys_known=True)
     with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: ops status"):
-        check(keys_known=False)
+        check(state=state, keys_known=False)
 
 
 def test_a_new_location_in_an_unfinished_first_run_gets_the_commands_that_apply_it(
-    hetzner: Running, monkeypatch: pytest.MonkeyPatch
+    hetzner: Running,
 ) -> None:
     make(hetzner, "honeydue-2")
     address = ("hcloud:index/primaryIp:PrimaryIp", {"name": "honeydue-1-ipv4", "location": "nbg1"})
-    state_has(monkeypatch, KEY, address)
-    check(keys_known=True)
+    state = state_with(KEY, address)
+    check(state=state, keys_known=True)
     with pytest.raises(NodeError, match=r"config set .*nodes\[1\].location' nbg1"):
-        check(sample.config("cluster.location", "fsn1"), keys_known=True)
+        check(sample.config("cluster.location", "fsn1"), state=state, keys_known=True)
     moved = sample.config("cluster.nodes.0.location", "fsn1")
     with pytest.raises(NodeError, match=r"location of honeydue-1 .* nbg1.*\n.*ops rebuild"):
-        check(moved, keys_known=True)
-    monkeypatch.setattr(check_plan, "is_rebuild", lambda: True)
-    check(moved, keys_known=True)
+        check(moved, state=state, keys_known=True)
+    check(moved, operation=Deploy(action="rebuild"), state=state, keys_known=True)
 
 
 @pytest.mark.usefixtures("hetzner")
-def test_a_server_that_vanished_before_it_joined_needs_a_repair(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    state_has(monkeypatch, KEY, (SERVER, {"name": "honeydue-1"}))
+def test_a_server_that_vanished_before_it_joined_needs_a_repair() -> None:
+    state = state_with(KEY, (SERVER, {"name": "honeydue-1"}))
     with pytest.raises(NodeError, match=r"honeydue-1.*\n.*ops repair"):
-        check(keys_known=True)
+        check(state=state, keys_known=True)
 
 
 # --- joining ---
 
 
-def begin(fake_cluster: FakeCluster, *changes: sample.Change) -> None:
+def cluster_exists(*changes: sample.Change, state: State = EMPTY) -> bool:
+    cluster = sample.settings(*changes).cluster
+    return join_cluster.cluster_exists(cluster, plan_servers(cluster, state, DEPLOY), project())
+
+
+def begin(fake_cluster: FakeCluster, *changes: sample.Change, state: State = EMPTY) -> None:
     settings = sample.settings(*changes)
+    plan = plan_servers(settings.cluster, state, DEPLOY)
     outputs = known(fake_cluster.nodes()), known(fake_cluster), known(project())
     asyncio.run(
-        join_cluster.check_cluster_and_remove_lost_nodes(settings.cluster, settings.k3s, *outputs)
+        join_cluster.check_cluster_and_remove_lost_nodes(
+            settings.cluster, plan, *outputs, k3s=settings.k3s
+        )
     )
 
 
 @pytest.mark.usefixtures("fake_cluster")
 def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Running) -> None:
-    def exists(*changes: sample.Change) -> bool:
-        return join_cluster.cluster_exists(sample.settings(*changes).cluster, project())
-
-    assert exists()
+    assert cluster_exists()
     for name in NODES[1:]:
         hetzner.operate("DELETE", f"/servers/{name}")
     make(hetzner, "honeydue-4", role="agent")
-    assert not exists(), "so `ops rebuild` founds a new one"
-    assert exists(nodes(5)), "the only manager is replaced by another one"
+    assert not cluster_exists(), "so `ops rebuild` founds a new one"
+    assert cluster_exists(nodes(5)), "the only manager is replaced by another one"
 
 
 @pytest.mark.parametrize(
@@ -208,35 +212,36 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
     ],
 )
 def test_a_late_first_node_bootstraps_only_if_nothing_suggests_a_cluster(
-    hetzner: Running, monkeypatch: pytest.MonkeyPatch, resources: list[Any], exists: bool
+    hetzner: Running, resources: list[Any], exists: bool
 ) -> None:
     make(hetzner, "honeydue-2")
-    state_has(monkeypatch, *resources)
-    assert join_cluster.cluster_exists(sample.settings().cluster, project()) == exists
-    assert join_cluster.cluster_exists(sample.settings(nodes(5)).cluster, project())
+    state = state_with(*resources)
+    assert cluster_exists(state=state) == exists
+    assert cluster_exists(nodes(5), state=state)
 
 
 @pytest.mark.gate
 def test_a_resumed_first_run_also_waits_for_its_old_servers(
-    fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster,
+    hetzner: Running,
 ) -> None:
     old = str(project().ours["honeydue-2"].id)
     with hetzner.cloud.app.store.transaction() as stored:
         stored["servers"][old]["created"] = "2026-01-01T00:00:00+00:00"
     fake_cluster.health["honeydue-2"] = NO_RESPONSE
-    state_has(monkeypatch, KEY)
+    state = state_with(KEY)
     with pytest.raises(NodeError, match="honeydue-2: no response"):
-        wait(fake_cluster)
+        wait(fake_cluster, state)
 
 
 def test_lost_node_is_removed_before_its_successor_joins(
-    fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster,
+    hetzner: Running,
 ) -> None:
     hetzner.operate("DELETE", "/servers/honeydue-2")
-    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES))
-    begin(fake_cluster)
+    state = state_with(*(("hcloud:index/server:Server", {"name": name}) for name in NODES))
+    begin(fake_cluster, state=state)
     assert fake_cluster.clock == 0, "a run that creates no server does not wait for the lost one"
-    state_has(monkeypatch)
     begin(fake_cluster)
     assert "honeydue-2" in fake_cluster.nodes(), (
         "Hetzner may be asked with the token of another project"
@@ -270,9 +275,12 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
     begin(fake_cluster, nodes(1))  # The nodes left the cluster before `up` was killed.
 
 
-def wait(fake_cluster: FakeCluster) -> None:
+def wait(fake_cluster: FakeCluster, state: State = EMPTY) -> None:
+    plan = plan_servers(sample.settings().cluster, state, DEPLOY)
     asyncio.run(
-        join_cluster.wait(client(), project(), {name: name for name in NODES}, fake_cluster, "a.0")
+        join_cluster.wait(
+            client(), project(), {name: name for name in NODES}, fake_cluster, "a.0", plan=plan
+        )
     )
 
 
@@ -283,9 +291,8 @@ def test_up_waits_for_new_servers_and_for_no_others(
     fake_cluster.health["honeydue-2"] = NO_RESPONSE
     with pytest.raises(NodeError, match=r"honeydue-2: no response(.|\n)*cloud-init-output"):
         wait(fake_cluster)
-    state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
-    wait(fake_cluster)
-    state_has(monkeypatch)
+    state = state_with(("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
+    wait(fake_cluster, state)
     monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # The servers no longer count as new.
     wait(fake_cluster)
 

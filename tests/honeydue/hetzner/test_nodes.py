@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import json
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any, Final, cast
@@ -14,24 +13,29 @@ import pytest
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.hetzner import Hetzner, is_protected
+from honeydue.clients.pulumi.state import State
 from honeydue.config.models.cluster import ClusterSettings
-from honeydue.config.operation import OPERATION
+from honeydue.config.operation import Deploy, Operation, Restore
 from honeydue.errors import NodeError
 from honeydue.hetzner import join_cluster, outage
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.leave_cluster import NodeRemoval
 from honeydue.hetzner.nodes import Nodes, NodesArgs
+from honeydue.hetzner.server_plan import plan_servers, require_usable_cluster
 from tests.support import sample
 from tests.support.fake_api import FakeApi
 from tests.support.hetzner_cloud import BASE, Running
 from tests.support.recording import Recorded, record
-from tests.support.state import entry, record_from
+from tests.support.state import entry
 from tests.support.vendor_faults import Fault, inject
 
 NODES: Final = ("honeydue-1", "honeydue-2", "honeydue-3")
 FOREIGN: Final = "another-stacks-server"
 SETTINGS: Final = sample.settings()
+DEPLOY: Final = Deploy()
+REBUILD: Final = Deploy(action="rebuild")
+ROLLBACK: Final = Restore(action="rollback", revision=1)
 WITHOUT_THE_THIRD: Final = sample.settings(
     sample.config("cluster.nodes", [{"name": f"honeydue-{number}"} for number in (1, 2, 4)])
 ).cluster
@@ -63,10 +67,12 @@ class Production:
         with self.fake.cloud.app.store.transaction() as stored:
             return {server["name"]: copy.deepcopy(server) for server in stored["servers"].values()}
 
-    def state(self, *names: str, discarded: bool = False) -> list[dict[str, Any]]:
+    def state(self, *names: str, discarded: bool = False) -> State:
         """Return a state in which all nodes have joined, and these still have their server."""
         nodes = entry(outage.NODES, "nodes", joined=self.ids, **{outage.DISCARDED: discarded})
-        return [nodes, *(entry("hcloud:index/server:Server", name, name=name) for name in names)]
+        return State(
+            [nodes, *(entry("hcloud:index/server:Server", name, name=name) for name in names)]
+        )
 
     def lose(self, name: str) -> None:
         self.fake.operate("DELETE", f"/servers/{name}")
@@ -82,19 +88,17 @@ def known(value: object) -> Any:
     return pulumi.Output.from_input(value)
 
 
-def start(monkeypatch: pytest.MonkeyPatch, action: str) -> None:
-    restore = {} if action in ("deploy", "rebuild") else {"revision": 1}
-    monkeypatch.setenv(OPERATION, json.dumps({"action": action, **restore}))
-
-
 # --- erasing ---
 
 
-def up(production: Production, state: list[dict[str, Any]], *, preview: bool = False) -> None:
+def up(
+    production: Production, state: State, operation: Operation, *, preview: bool = False
+) -> None:
     """Declare the nodes as `__main__.py` does."""
 
     def program() -> None:
-        outage.require_usable_cluster(SETTINGS.cluster)
+        plan = plan_servers(SETTINGS.cluster, state, operation)
+        require_usable_cluster(SETTINGS.cluster, plan)
         texts = ("server_ca", "token", "agent_token", "password", "agent_key")
         pki = SimpleNamespace(files={}, **{name: known(name) for name in texts})
         addresses = [
@@ -109,6 +113,7 @@ def up(production: Production, state: list[dict[str, Any]], *, preview: bool = F
         ]
         args = NodesArgs(
             cluster=SETTINGS.cluster,
+            plan=plan,
             labels=SETTINGS.labels,
             protect=True,
             token=SETTINGS.hcloud_token,
@@ -126,16 +131,15 @@ def up(production: Production, state: list[dict[str, Any]], *, preview: bool = F
     def outputs(resource: Recorded) -> Mapping[str, Any]:
         return {"id": production.ids[resource.name]} if resource.name in NODES else {}
 
-    record_from(state, program, outputs=outputs, preview=preview)
+    record(program, stack="prod", outputs=outputs, preview=preview)
 
 
 def test_rebuilding_the_cluster_powers_off_all_old_servers_before_it_erases_any(
-    production: Production, monkeypatch: pytest.MonkeyPatch
+    production: Production,
 ) -> None:
-    start(monkeypatch, "rebuild")
     production.hetzner.protect(production.hetzner.servers()["honeydue-2"], on=False)
     before = production.servers()
-    up(production, production.state("honeydue-1", "honeydue-2", FOREIGN, discarded=True))
+    up(production, production.state("honeydue-1", "honeydue-2", FOREIGN, discarded=True), REBUILD)
     calls = [name for name, _, _ in production.fake.datacenter.mock_calls if name != "update"]
     assert calls[:2] == ["stop", "stop"]
     assert sorted(calls[2:]) == ["erase", "erase", "start", "start"]
@@ -147,36 +151,28 @@ def test_rebuilding_the_cluster_powers_off_all_old_servers_before_it_erases_any(
             assert (server["power"], server["protection"]) == ("on", before[name]["protection"])
 
 
-def test_no_server_is_erased_if_one_cannot_be_powered_off(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start(monkeypatch, "rebuild")
+def test_no_server_is_erased_if_one_cannot_be_powered_off(production: Production) -> None:
     path = f"/servers/{production.ids['honeydue-3']}/actions/poweroff"
     inject(production.fake.cloud.app, Fault("status", "POST", path, status=403, code="forbidden"))
     with pytest.raises(NodeError, match="honeydue-3"):
-        up(production, production.state(*NODES, discarded=True))
+        up(production, production.state(*NODES, discarded=True), REBUILD)
     assert {name for name, _, _ in production.fake.datacenter.mock_calls} <= {"stop"}
 
 
-def test_replacing_one_lost_server_leaves_the_others_alone(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start(monkeypatch, "rebuild")
+def test_replacing_one_lost_server_leaves_the_others_alone(production: Production) -> None:
     before = production.servers()
-    up(production, production.state(*NODES[:2]))
+    up(production, production.state(*NODES[:2]), REBUILD)
     assert production.servers() == before
 
 
 def test_no_preview_and_no_command_except_a_rebuild_resumes_an_unfinished_rebuild(
-    production: Production, monkeypatch: pytest.MonkeyPatch
+    production: Production,
 ) -> None:
     before, state = production.servers(), production.state(*NODES, discarded=True)
-    for action in ("deploy", "repair", "rollback"):
-        start(monkeypatch, action)
+    for operation in (DEPLOY, Restore(action="repair", revision=1), ROLLBACK):
         with pytest.raises(NodeError):
-            up(production, state)
-    start(monkeypatch, "rebuild")
-    up(production, state, preview=True)
+            up(production, state, operation)
+    up(production, state, REBUILD, preview=True)
     assert production.servers() == before
 
 
@@ -185,7 +181,8 @@ def test_no_preview_and_no_command_except_a_rebuild_resumes_an_unfinished_rebuil
 
 def remove_lost_nodes(
     production: Production,
-    state: list[dict[str, Any]],
+    state: State,
+    operation: Operation = DEPLOY,
     *,
     cluster: ClusterSettings = WITHOUT_THE_THIRD,
     labels: Mapping[str, str] = SETTINGS.labels,
@@ -193,14 +190,17 @@ def remove_lost_nodes(
 ) -> set[str]:
     """Return the names of the nodes that the run has removed."""
     project = Project.read(production.hetzner, labels)
+    plan = plan_servers(cluster, state, operation)
 
     def program() -> None:
         api = production.cluster
         outputs = known(api.nodes()), known(api), known(project)
-        check = join_cluster.check_cluster_and_remove_lost_nodes(cluster, SETTINGS.k3s, *outputs)
+        check = join_cluster.check_cluster_and_remove_lost_nodes(
+            cluster, plan, *outputs, k3s=SETTINGS.k3s
+        )
         known(check).apply(str)
 
-    record_from(state, program, preview=preview)
+    record(program, stack="prod", preview=preview)
     return set(NODES) - production.cluster.listed.keys()
 
 
@@ -213,17 +213,15 @@ def test_a_node_that_is_down_but_has_a_server_is_not_removed(production: Product
 
 
 def test_a_lost_node_is_kept_by_a_run_that_must_not_or_cannot_judge_it(
-    production: Production, monkeypatch: pytest.MonkeyPatch
+    production: Production,
 ) -> None:
     production.lose("honeydue-3")
     state = production.state(*NODES[:2])
     assert not remove_lost_nodes(production, state, preview=True)
     assert not remove_lost_nodes(production, state, cluster=SETTINGS.cluster), "it is configured"
     assert not remove_lost_nodes(production, state, labels={"of": "another project"})
-    start(monkeypatch, "rollback")
-    assert not remove_lost_nodes(production, state)
-    start(monkeypatch, "rebuild")
-    assert not remove_lost_nodes(production, production.state(*NODES, discarded=True))
+    assert not remove_lost_nodes(production, state, ROLLBACK)
+    assert not remove_lost_nodes(production, production.state(*NODES, discarded=True), REBUILD)
 
 
 # --- removing a node from the config ---

@@ -6,7 +6,7 @@ import pytest
 from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
-from honeydue.config.operation import OPERATION, Restore
+from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from tests.support import sample
@@ -45,13 +45,12 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     root = {"type": "pulumi:pulumi:Stack", "outputs": {"adminKubeconfig": "any"}}
-    monkeypatch.setattr("honeydue.clients.pulumi.state.resources", lambda: [root])
+    settings = sample.settings(move("new", "none"))
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
-        rerun(monkeypatch, move("new", "none"))
-    monkeypatch.setenv(OPERATION, Restore(action="rollback", revision=1).model_dump_json())
-    assert standby.read(sample.settings(move("new", "none"))).stopped == []
+        standby.read(settings, State([root]), from_history=False)
+    assert standby.read(settings, State([root]), from_history=True).stopped == []
 
 
 def test_removing_the_setting_early_does_not_switch_traffic(

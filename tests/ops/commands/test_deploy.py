@@ -16,9 +16,10 @@ import pytest
 import typer
 from pulumi.automation import OpType
 
+from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
-from honeydue.release.run.inspection import inspect_cluster
+from honeydue.release.run.inspection import inspect_cluster, reused
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
@@ -349,12 +350,14 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def program(**_: object) -> list[object]:
-        assert inspect_cluster(detection.unmodified).is_complete
+        assert inspect_cluster(
+            State(), detection.unmodified, reused(), ignores_lock=False
+        ).is_complete
         return []
 
     compare = mock.Mock(return_value=())
     monkeypatch.setattr(detection, "compare", compare)
-    monkeypatch.setattr("honeydue.release.run.inspection.connect", stack.connect)
+    monkeypatch.setattr("honeydue.release.run.inspection.cluster_of", lambda _: stack.api)
     monkeypatch.setattr(stack.engine, "preview", program)
     stack.fake.meanwhile = program
     stack.release("bbbbbbb", {})

@@ -149,7 +149,7 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
 def test_the_program_shares_its_exports_with_the_command(production: Production) -> None:
     with (production.folder / "__main__.py").open("a") as program:
         print("from honeydue.clients.pulumi import state", file=program)
-        print("state.start_reading(); assert state.outputs()", file=program)
+        print("assert state.start_reading().result().of_type(state.ROOT)[0]", file=program)
     stack = production.stack
     stack.history()
     with mock.patch.object(processes, "run", wraps=processes.run) as run:

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from honeydue.hetzner import outage
+from honeydue.clients.pulumi import state
+from honeydue.cloudflare.zone_plan import nodes_out_of_dns
+from honeydue.config.operation import Deploy
+from honeydue.hetzner.server_plan import plan_servers
 from ops.vendors import dns
 from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
-from tests.support.state import record_from
 
 
 def out_of_dns(prod: FakeProduction, not_ready: str = "") -> set[str]:
-    stack, found = prod.stack, set[str]()
-    settings, readiness = stack.settings.checked(), {name: name != not_ready for name in NODES}
-    record_from(
-        stack.backend.state()["resources"],
-        lambda: found.update(outage.nodes_out_of_dns(settings, readiness)),
-    )
-    return found
+    settings = prod.stack.settings.checked()
+    previous = state.read(prod.stack.backend.state)
+    servers = plan_servers(settings.cluster, previous, Deploy())
+    readiness = {name: name != not_ready for name in NODES}
+    return nodes_out_of_dns(settings, previous, servers, readiness)
 
 
 def test_an_unready_node_leaves_dns_unless_cloudflare_is_down(prod: FakeProduction) -> None:

@@ -378,9 +378,9 @@ def test_a_commit_of_another_repository_and_its_rollback_restart_only_its_servic
     assert rollback.release.images == after(first).history.revisions[0].images
 
 
-@pytest.mark.parametrize(("shown", "count"), [("", 1), ("{}", 0)])
+@pytest.mark.parametrize(("with_dangers", "count"), [(True, 1), (False, 0)])
 def test_the_program_warns_of_a_danger_unless_ops_prints_it(
-    shown: str, count: int, monkeypatch: pytest.MonkeyPatch
+    with_dangers: bool, count: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bad = {"release": "badbad0"}
     production = after({}, bad)
@@ -389,8 +389,7 @@ def test_the_program_warns_of_a_danger_unless_ops_prints_it(
     monkeypatch.setattr("pulumi.runtime.is_dry_run", lambda: False)
     monkeypatch.setattr("pulumi.log.info", print)
     monkeypatch.setattr("pulumi.log.warn", warnings.append)
-    monkeypatch.setenv(operation.OPERATION, shown)
-    announce(plan)
+    announce(plan, with_dangers=with_dangers)
     text = only_danger(plan, DangerKind.ROLLED_BACK_COMMIT)
     assert sum(text in warning for warning in warnings) == count
 

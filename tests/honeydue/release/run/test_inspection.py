@@ -12,7 +12,7 @@ import pytest
 
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.pulumi.state import ROOT
-from honeydue.config.operation import OPERATION, Restore
+from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
 from honeydue.release.drift.revert import workloads
 from tests.support import sample
@@ -48,8 +48,14 @@ class Live(Steps):
         release = "honeydue.release"
         monkeypatch.setattr(f"{release}.run.inspection.Cluster", lambda _: self.cluster)
         monkeypatch.setattr(f"{release}.drift.revert.workloads", lambda _: workloads(self.cluster))
+        monkeypatch.setattr(f"{release}.drift.detection.compare", lambda *_: [])
 
-    def up(self, monkeypatch: pytest.MonkeyPatch, *changes: sample.Change) -> Recording:
+    def up(
+        self,
+        monkeypatch: pytest.MonkeyPatch,
+        *changes: sample.Change,
+        operation: Restore | None = None,
+    ) -> Recording:
         before = self._before
         root = replace(before.resources[0], type=ROOT, urn="", outputs=before.exports)
 
@@ -58,7 +64,15 @@ class Live(Steps):
             return vendor(resource)
 
         state = [root, *before]
-        return rerun(monkeypatch, EVERYTHING, *changes, state=state, outputs=on_create, steps=self)
+        return rerun(
+            monkeypatch,
+            EVERYTHING,
+            *changes,
+            state=state,
+            operation=operation,
+            outputs=on_create,
+            steps=self,
+        )
 
 
 def test_a_rollback_starts_all_pods_at_once_and_an_unavailable_service_waits_for_no_other(
@@ -66,8 +80,7 @@ def test_a_rollback_starts_all_pods_at_once_and_an_unavailable_service_waits_for
 ) -> None:
     live = Live()
     live.worker["status"] = {}
-    monkeypatch.setenv(OPERATION, Restore(action="rollback", revision=1).model_dump_json())
-    recording = live.up(monkeypatch)
+    recording = live.up(monkeypatch, operation=Restore(action="rollback", revision=1))
     api = recording.named("workloads-api").urn
     assert api not in recording.closure(recording.named("workloads-worker"))
     assert api in recording.closure(recording.named("workloads-admin"))

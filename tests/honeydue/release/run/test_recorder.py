@@ -7,24 +7,13 @@ from typing import Any
 
 import pytest
 
-from honeydue.clients.pulumi import state
-from honeydue.clients.pulumi.state import objects
 from honeydue.release.history.store import read_history
 from tests.support.program import rerun, run
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded
 from tests.support.sample import EVERYTHING, config, with_service
-from tests.support.steps import Steps
 
 pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("vendors")]
-
-
-class WithState(Steps):
-    """Fake release steps that leave the Kubernetes objects in Pulumi's state visible."""
-
-    def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        super().install(monkeypatch)
-        monkeypatch.setattr(state, "objects", objects)
 
 
 def test_a_targeted_firewall_change_is_recorded_without_the_release_in_the_file(
@@ -38,7 +27,7 @@ def test_a_targeted_firewall_change_is_recorded_without_the_release_in_the_file(
     before = run(EVERYTHING)
     firewall = config("operator.sshCidrs", ["198.51.100.7/32"])
     changes = (EVERYTHING, firewall, with_service("worker", memory="400Mi"))
-    after = rerun(monkeypatch, *changes, state=before, outputs=only_the_firewall, steps=WithState())
+    after = rerun(monkeypatch, *changes, state=before, outputs=only_the_firewall)
     history = read_history(map(vars, after))
     first, targeted = history.revisions
     assert (targeted.action, targeted.changed) == ("targeted", ("operator.sshCidrs",))

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from pulumi_kubernetes.apps import v1 as apps
 
+from honeydue.clients.pulumi.state import State
 from honeydue.release.run.resources import Resources
 from tests.support.recording import record
 from tests.support.releases import FIRST, after, edited, scaled
@@ -23,7 +24,7 @@ def test_a_stopped_worker_stays_stopped_unless_the_run_deploys(
     production = replace(after({}), drifts=(replace(scaled("worker", 0), urn=urn),))
 
     def program() -> None:
-        Resources(production.plan(edited(FIRST, edits)))
+        Resources(production.plan(edited(FIRST, edits)), State())
         for name in ("api", "worker"):
             apps.Deployment(name, spec={"selector": {}, "template": {}})
 

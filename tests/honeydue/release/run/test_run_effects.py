@@ -26,7 +26,6 @@ from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.client import FIELD_OWNER, NAME, NAMESPACE, Manifest
 from honeydue.clients.pulumi import state
-from honeydue.config import operation
 from honeydue.config.models import services
 from honeydue.config.operation import Deploy, Restore
 from honeydue.errors import OpsError
@@ -36,15 +35,16 @@ from honeydue.release.history.history import KEPT, History
 from honeydue.release.history.store import read_history
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run import run
+from honeydue.release.run.inputs import Inputs
 from honeydue.release.verification import observation
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
 from tests.support import sample
 from tests.support.fake_api import FakeApi, finish
 from tests.support.histories import digest, history_of
-from tests.support.recording import Recorded
+from tests.support.recording import Recorded, record
 from tests.support.releases import FIRST, after, edited
-from tests.support.state import entry, record_from
+from tests.support.state import entry, serve_export
 
 DECLARED: Final = "honeydue-secrets-aaaaaaaaaa"
 UNUSED: Final = "honeydue-secrets-bbbbbbbbbb"
@@ -110,7 +110,8 @@ class Production:
         """Run the program. Return the names of the objects that its steps have changed."""
 
         def program() -> None:
-            release = run.ReleaseRun(plan, plan.release.hosts, detection.unmodified)
+            inputs = Inputs(plan, state.State(self.state))
+            release = run.ReleaseRun(inputs, plan.release.hosts, detection.unmodified)
             self.meanwhile()
             started: Any = release.start().depends_on
             ready = release.enter_cluster(pulumi.Output.from_input(self.cluster), started)
@@ -127,7 +128,7 @@ class Production:
             release.finish()
 
         before = self.cluster.snapshot()
-        record_from(self.state, program, outputs=self._apply, preview=preview)
+        record(program, stack="prod", outputs=self._apply, preview=preview)
         return self.cluster.changed_since(before)
 
     @property
@@ -139,10 +140,7 @@ class Production:
 def production(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Production:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # Failed pods' logs are saved there.
     monkeypatch.setattr(run, "TRAEFIK_SECONDS", 0)
-    # A targeted run ends with `pulumi stack export`, to see whether it has changed the cluster.
-    (tmp_path / "pulumi").write_text("#!/bin/sh\necho '{\"deployment\": null}'\n")
-    (tmp_path / "pulumi").chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    serve_export(monkeypatch, tmp_path, None)
     return Production(monkeypatch)
 
 
@@ -326,9 +324,7 @@ def test_nothing_changes_while_another_command_holds_the_lock(
     production: Production,
     machine: str,
     process: Callable[[], int],
-    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.delenv(operation.IGNORE_LOCK, raising=False)
     holder = {"title": "rebuild", "user": "anna", "machine": machine, "process": process()}
     production.cluster.add(ConfigMap, lock.NAME, data={"by": json.dumps(holder)})
     with pytest.raises(OpsError, match="anna"):
