@@ -69,7 +69,7 @@ test-gate: $(STAMP) ## run the slow tests (SWEEP=7: the sampled ones, with that 
 	@$(BIN)/python -m rehearsal.tools all
 	@$(PYTEST) -m $(if $(SWEEP),sampled,gate)
 
-bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (about an hour)
+bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (under half an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools all
 	@$(BIN)/python -m scripts.bench
