@@ -109,7 +109,7 @@ def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
     state["checkpoint"]["latest"]["resources"].append(resource)
     production.state.write_text(json.dumps(state))
     assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
-    assert "upgrade it to 3.0.0 first" in "".join(capsys.readouterr())
+    assert "upgrade it to 3.1.0 first" in "".join(capsys.readouterr())
     assert json.loads(production.state.read_text()) == state
 
 

@@ -108,13 +108,22 @@ def parse(exported: str) -> dict[str, Any]:
     Raises OpsError if the state is too old for this version of the program.
     """
     deployment = {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
-    if any(entry["urn"].endswith(_BEFORE_VERSION_3) for entry in deployment["resources"]):
+    if any(_is_too_old(entry) for entry in deployment["resources"]):
         raise OpsError(
-            "this stack was last deployed by a version of this program that is older than 3.0.0. "
+            "this stack was last deployed by a version of this program that is older than 3.1.0. "
             "Nothing was changed",
-            'upgrade it to 3.0.0 first; see "Upgrading an older stack" in CHANGELOG.md',
+            'upgrade it to 3.1.0 first; see "Upgrading an older stack" in CHANGELOG.md',
         )
     return deployment
+
+
+def _is_too_old(entry: Entry) -> bool:
+    """Return True if an upgrade to version 3.1.0 would have rewritten or deleted this resource."""
+    urn: str = entry["urn"]
+    if urn.endswith("honeydue:release:History::history"):
+        stored = entry.get("outputs") or {}  # It is empty until a run has ended.
+        return "sequence" in stored and "replaced" not in stored
+    return urn.endswith(_BEFORE_VERSION_3)
 
 
 def _unwrap(value: dict[str, Any]) -> Any:

@@ -126,7 +126,7 @@ class Plan:
         the same program and infrastructure, so it cannot undo such a change.
         """
         deployed, release = self.history.deployed, self.history.current
-        if not (deployed and deployed.templates and release and self.restarts):
+        if not (deployed and release and self.restarts):
             return []
         config = release_settings.with_release(self.settings.config, release.settings)
         try:

@@ -111,10 +111,6 @@ def _steps(plan: Plan) -> Iterator[Line]:
     if plan.restarts:
         is_built = len(plan.release.digests) == len(plan.release.commits)
         condition = "" if is_built else ", if their images or settings change"
-        if not all(
-            revision.templates for revision in plan.history.live
-        ):  # Version 3.0.0 recorded none.
-            condition = ", if their pod templates change"
         yield "restart", ", ".join(plan.restarts) + condition
         yield from _connection_limit(plan)
     if plan.rerendered:
