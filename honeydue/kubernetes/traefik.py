@@ -68,13 +68,7 @@ class Traefik(pulumi.ComponentResource):
         ).apply(lambda inputs: traefik_values(**inputs))
         dynamic = core.ConfigMap(
             name,
-            metadata={
-                "name": DYNAMIC,
-                "namespace": SYSTEM,
-                # In version 1.0 of this project, the chart owned this ConfigMap. Helm must not
-                # delete it, because Traefik's pods mount it.
-                "annotations": {"helm.sh/resource-policy": "keep"},
-            },
+            metadata={"name": DYNAMIC, "namespace": SYSTEM},
             data=dynamic_configuration(origin_pull=args.origin_pull),
             opts=pulumi.ResourceOptions(parent=self),
         )
