@@ -80,15 +80,15 @@ def deploy(
         apply.require_no_running_command(stack, break_lock=break_lock)
         _require_a_rollback_target(stack.history(), no_rollback=no_rollback)
     live = Live.of(stack)
-    flags = {
-        f"--service {service}": service,
-        "--settings-only": settings_only,
-        "--no-rollback": no_rollback,
-        "--no-backup": no_backup,
-        "--no-verify": no_verify,
+    flags: dict[str, str | bool] = {
+        "service": service,
+        "settings_only": settings_only,
+        "no_rollback": no_rollback,
+        "no_backup": no_backup,
+        "no_verify": no_verify,
     }
-    command = suggest.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
-    rerun = command + " --allow-danger" * allow_danger
+    command = suggest.ops("deploy", commit, **flags)
+    rerun = suggest.ops("deploy", commit, **flags, allow_danger=allow_danger)
     operation = with_skips(Deploy(no_backup=no_backup, no_verify=no_verify, command=rerun))
 
     say(f"{title}, on the stack {stack.name}", "bold")
