@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from honeydue import health
 from honeydue.clients.cloudflare import Cloudflare, is_parked, node_of_record
-from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Operation
@@ -66,7 +66,9 @@ def nodes_out_of_dns(
         down = gone | (parked & existing)
     else:
         ready = {name for name in existing if readiness.get(name)}
-        unreachable = Cluster(kubeconfig).unreachable_managers(ready) if parked & ready else set()
+        unreachable = (
+            shared_client(kubeconfig).unreachable_managers(ready) if parked & ready else set()
+        )
         down = set(
             health.dead_nodes(
                 existing | gone, readiness, gone=gone, unreachable=unreachable & parked

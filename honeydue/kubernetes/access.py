@@ -10,7 +10,7 @@ from typing import Any
 import pulumi
 
 from honeydue.clients.kubernetes.client import NAMESPACE
-from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.clients.kubernetes.cluster import Cluster, Node, shared_client
 from honeydue.clients.pulumi.internals import is_known
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.errors import UnreachableError
@@ -51,7 +51,7 @@ class Access:
         self._server_ca = pki.server_ca
         admin = User("system:admin", pki.admin_certificate, pki.admin_key)
         self.admin_kubeconfig = self._kubeconfig(admin, password=pki.password)
-        self.api = self.admin_kubeconfig.apply(Cluster)
+        self.api = self.admin_kubeconfig.apply(shared_client)
         self.nodes = self.api.apply(_nodes_if_reachable)
         choices = pulumi.Output.all(managers=self._managers, nodes=self.nodes)
         self._current_manager = choices.apply(lambda known: first_healthy(**known))

@@ -16,6 +16,7 @@ from lightkube.resources.core_v1 import ConfigMap
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.client import Kubernetes, Manifest, name_in
+from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import Service, Services
 from honeydue.config.models.settings import Move, Settings
@@ -82,7 +83,7 @@ def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
             host for host in hosts if host in old or serving_cluster(host, records, zone) == "old"
         ]
     kubeconfig = previous.kubeconfig
-    written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}
+    written = progress(shared_client(kubeconfig)) if kubeconfig else {}
     if move and written and from_history:
         move = move.model_copy(update={key: written[key] for key in ("users", "worker")})
     check_progress(move, written)

@@ -16,12 +16,11 @@ import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster, shared_client
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models.services import Services
@@ -36,7 +35,6 @@ from ops.pulumi.engine import Engine, variables
 from ops.pulumi.settings import StackSettings
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the directory that contains Pulumi.yaml
-_connect: Final = cache(Cluster)  # A client remembers which manager is reachable.
 
 
 class Stack:
@@ -111,7 +109,7 @@ class Stack:
         """Return a Kubernetes client that authenticates with the admin certificate."""
         if "adminKubeconfig" not in self.outputs():
             raise OpsError(f"the Pulumi state of {self.name} has no cluster", suggest.ops("status"))
-        return _connect(self.outputs()["adminKubeconfig"])
+        return shared_client(self.outputs()["adminKubeconfig"])
 
     def is_reachable(self) -> bool:
         """Return True if one of the cluster's API servers responds."""

@@ -51,7 +51,7 @@ def production(
     state, port = deployed
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
     fake = Production(tmp_path)
-    monkeypatch.setattr(stack, "_connect", lambda _: fake.cluster)
+    monkeypatch.setattr(stack, "shared_client", lambda _: fake.cluster)
     monkeypatch.setattr(
         "honeydue.release.verification.smoke_test.check_urls",
         lambda *_: urls.check([urls.UrlCheck("api", f"http://127.0.0.1:{port}")]),

@@ -28,13 +28,14 @@ from werkzeug.test import Client
 from werkzeug.wrappers import Response
 
 from honeydue.clients.https import trusted_cas
+from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.config import changes
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.k3s.releases import CARRIED
 from honeydue.release.history import store
 from honeydue.release.history.history import History
 from ops import cli
-from ops.pulumi.stack import Stack, _connect
+from ops.pulumi.stack import Stack
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.machines import Machine
@@ -328,7 +329,7 @@ class FakeProduction:
         monkeypatch.setattr(yaml, "SafeLoader", yaml.CSafeLoader)  # Ten times as fast.
         monkeypatch.setattr("ops.pulumi.stack.PROJECT", self.folder)
         monkeypatch.setattr("honeydue.clients.hetzner.OPTIONAL_SECONDS", 600)  # for a busy machine
-        _connect.cache_clear()  # Each command is a new process.
+        shared_client.cache_clear()  # Each command is a new process.
 
     def _write_files(self) -> None:
         (self.folder / "__main__.py").touch()

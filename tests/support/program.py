@@ -74,7 +74,7 @@ def fake_vendors() -> Iterator[Vendors]:
         listener = Listener(cloudflare.wsgi_app).start()
         patch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         patch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
-        patch.setattr(access, "Cluster", lambda *_: UnreachableCluster())
+        patch.setattr(access, "shared_client", lambda *_: UnreachableCluster())
         patch.setattr(chart_job, "wait", nothing)
         patch.setattr(Middlewares, "_validate", nothing)
         try:

@@ -64,6 +64,8 @@ APPLY: Final = "APPLY"
 JSON_PATCH: Final = "JSON_PATCH"
 """A pseudo HTTP method that sends a PATCH with a list of operations (RFC 6902)."""
 TIMEOUT: Final = 5.0  # seconds; the API server's etcd health check takes up to 2
+IDLE_SECONDS: Final = 60
+"""How long an idle connection is kept. The API server closes it after 90 seconds."""
 _ANY_MANAGER: Final = "https://manager.invalid"
 """A placeholder URL, which the `Failover` transport replaces with an API server's address."""
 _PATCHES: Final = {
@@ -124,8 +126,8 @@ class Kubernetes:
         if transport is None:
             context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
             # Each followed log holds a connection, and the default allows only a hundred.
-            unlimited = httpx2.Limits(max_connections=None)
-            transport = httpx2.HTTPTransport(verify=context, limits=unlimited)
+            limits = httpx2.Limits(max_connections=None, keepalive_expiry=IDLE_SECONDS)
+            transport = httpx2.HTTPTransport(verify=context, limits=limits)
         weakref.finalize(self, transport.close)
         self._failover = Failover(self.servers, transport)
         self._direct = httpx2.Client(transport=transport, timeout=TIMEOUT)

@@ -1,6 +1,6 @@
 """Reads the health of nodes from the API servers, and drains and removes nodes.
 
-cluster = Cluster(kubeconfig)
+cluster = shared_client(kubeconfig)
 cluster.nodes()                list the nodes, each with its problem if it has one
 cluster.drain("honeydue-2")    move the node's pods to other nodes
 cluster.remove("honeydue-2")   remove the node from the cluster and from etcd
@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -349,6 +350,16 @@ class Cluster(Kubernetes):
             if address.type == "ExternalIP":
                 return self.try_server(f"https://{address.address}:6443", "/readyz?verbose")
         return Response(0, "it has no address yet")
+
+
+@cache
+def shared_client(kubeconfig: str) -> Cluster:
+    """Return this process's client for a kubeconfig.
+
+    A new connection costs two extra round trips, and finding an unreachable manager takes a
+    timeout. With one client, `ops` and the program pay for each only once.
+    """
+    return Cluster(kubeconfig)
 
 
 def _matching_or_empty(pattern: str, text: str) -> str:

@@ -51,6 +51,7 @@ _IGNORED: Final = (
     "spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt",  # `rollout restart`
 )
 AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
+_CONCURRENT_REQUESTS: Final = 32  # enough to send each stage of a usual comparison at once
 _REJECTED: Final = (400, 403, 409, 422)
 
 Expected = Callable[[Manifest, Manifest], Manifest]
@@ -177,7 +178,7 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
         return []
     entries_now = [entry for entry in entries if _is_current(entry)]
     entries_now.sort(key=lambda entry: entry["inputs"]["kind"] != "Namespace")
-    with ThreadPoolExecutor(8) as pool:
+    with ThreadPoolExecutor(_CONCURRENT_REQUESTS) as pool:
         roots = list({_api_root(entry["inputs"]) for entry in entries_now})
         discovery = dict(zip(roots, pool.map(partial(_resources, cluster), roots), strict=True))
         entry_collections = [_collection(discovery, entry["inputs"]) for entry in entries_now]

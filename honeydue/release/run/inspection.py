@@ -15,7 +15,7 @@ from lightkube.resources.core_v1 import Node
 from honeydue import suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
-from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster, shared_client
 from honeydue.clients.kubernetes.objects import filled, is_true, name_of
 from honeydue.clients.pulumi.state import Entry, State
 from honeydue.config import operation
@@ -86,7 +86,7 @@ def with_live_revisions(history: History, cluster: Cluster) -> History:
 def cluster_of(previous: State) -> Cluster | None:
     """Return a client of the state's cluster, or None if nothing was deployed to it yet."""
     if previous.kubeconfig and previous.of_type(":Namespace"):
-        return Cluster(previous.kubeconfig)
+        return shared_client(previous.kubeconfig)
     return None
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Set
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from lightkube.resources.apps_v1 import ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
@@ -62,8 +62,9 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
     also kept, for `kubectl rollout undo`.
     """
     in_use = _in_use(cluster)
-    items: list[ConfigMap | Secret] = [*cluster.all(ConfigMap), *cluster.all(Secret)]
-    for item in items:
+    kinds: list[Any] = [ConfigMap, Secret]
+    config_maps, secrets = map_concurrently(cluster.all, kinds)
+    for item in [*config_maps, *secrets]:
         name = name_of(item)
         is_new = datetime.now(UTC) - created(item) < timedelta(hours=1)
         is_needed = is_new or name in in_use or (type(item).__name__, name) in declared

@@ -46,7 +46,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
 ) -> None:
     root = {"type": "pulumi:pulumi:Stack", "outputs": {"adminKubeconfig": "any"}}
     settings = sample.settings(move("new", "none"))
-    monkeypatch.setattr(standby, "Kubernetes", str)
+    monkeypatch.setattr(standby, "shared_client", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
         standby.read(settings, State([root]), from_history=False)

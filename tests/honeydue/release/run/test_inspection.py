@@ -46,7 +46,7 @@ class Live(Steps):
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         super().install(monkeypatch)
         release = "honeydue.release"
-        monkeypatch.setattr(f"{release}.run.inspection.Cluster", lambda _: self.cluster)
+        monkeypatch.setattr(f"{release}.run.inspection.shared_client", lambda _: self.cluster)
         monkeypatch.setattr(f"{release}.drift.revert.workloads", lambda _: workloads(self.cluster))
         monkeypatch.setattr(f"{release}.drift.detection.compare", lambda *_: [])
 
