@@ -55,6 +55,7 @@ PINNED: Final = (
 MIN_PREFIX_LENGTH: Final = {4: 10, 6: 24}
 # Hetzner allows 100 sources per rule, and 500 effective rules per firewall.
 MAX_RANGES: Final = 100
+_FAILURES: Final = (httpx.HTTPError, ValueError, LookupError, TypeError)
 
 
 class UnusableRangesError(ValueError):
@@ -94,7 +95,7 @@ def checked(live: Sequence[str]) -> list[str]:
 
 def ranges(previous: State, *, offline: bool) -> pulumi.Output[list[str]]:
     """Return Cloudflare's IPv4 and IPv6 ranges: the last known ones if `offline`, or on failure."""
-    known = last_known(previous)
+    known = _last_known(previous)
     if offline:
         return pulumi.Output.from_input(known)
     return pulumi.Output.all().apply(lambda _: _current(known))
@@ -103,13 +104,21 @@ def ranges(previous: State, *, offline: bool) -> pulumi.Output[list[str]]:
 async def _current(known: list[str]) -> list[str]:
     try:
         return checked(await asyncio.to_thread(published))
-    except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
+    except _FAILURES as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare did not respond"
         pulumi.log.warn(f"{cause}. The firewall will keep Cloudflare's last known IP ranges.")
     return known
 
 
-def last_known(previous: State) -> list[str]:
+def are_current(previous: State) -> bool:
+    """Return True if Cloudflare confirms that the firewall in this state has its current ranges."""
+    try:
+        return checked(published()) == _last_known(previous)
+    except _FAILURES:
+        return False
+
+
+def _last_known(previous: State) -> list[str]:
     firewalls = previous.of_type("firewall:Firewall")
     rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)

@@ -26,7 +26,8 @@ from ops.release import apply
 from ops.release.advice import require_consent
 from ops.release.apply import Outcome
 from ops.release.commits import choose_commits, running_commits
-from ops.release.preview import losses, show_preview
+from ops.release.last_deploy import LastDeploy
+from ops.release.preview import losses, show_preview, show_summary
 from ops.release.restore import run_restore
 from ops.runner import Commands
 from ops.terminal import Clock, confirmed, report, say
@@ -94,9 +95,18 @@ def deploy(
     say(f"{title}, on the stack {stack.name}", "bold")
     with stack.draft() as draft:
         draft.settings.write(commits)
-        with live.running(operation):
-            steps = show_preview(draft)
-        plan = live.plan(draft, operation)
+        last_deploy = LastDeploy(draft)
+        reason = "this is a dry run" if dry_run else last_deploy.reason_to_preview(live)
+        if reason:
+            say(f"  {'preview':<11}needed, because {reason}")
+            with live.running(operation):
+                steps = show_preview(draft)
+            plan = live.plan(draft, operation)
+        else:
+            say(f"  {'preview':<11}skipped, because only the application's code has changed")
+            steps = []
+            plan = live.plan(draft, operation)
+            show_summary(draft, plan)
         found = [*dangers(plan), *losses(steps)]
         require_consent(draft, plan, found, command, allowed=allow_danger or dry_run)
         if dry_run or not confirmed(f"{title}?", yes=yes):
@@ -105,7 +115,10 @@ def deploy(
 
         with apply.locked(stack, title, live) as live:
             write_file = partial(_write_settings, stack, commits)
-            return _release(draft, live, operation, title, write_file, no_rollback=no_rollback)
+            outcome = _release(draft, live, operation, title, write_file, no_rollback=no_rollback)
+            if outcome == Outcome.DONE:
+                last_deploy.record()
+            return outcome
 
 
 def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:

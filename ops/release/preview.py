@@ -1,4 +1,4 @@
-"""Prints a condensed Pulumi preview of a deploy."""
+"""Prints what a deploy will change, with or without a condensed Pulumi preview."""
 
 from __future__ import annotations
 
@@ -10,6 +10,9 @@ from typing import Final
 from pulumi.automation.events import EngineEvent
 
 from honeydue.release.planning.dangers import Danger, DangerKind
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.summary import render
+from honeydue.release.run.announcement import preview_summary, preview_warnings
 from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
@@ -18,6 +21,14 @@ from ops.vendors.inventory import VENDORS
 
 _OPERATIONS: Final = ("create", "update", "replace", "delete")
 _IRREPLACEABLE: Final = (*VENDORS, "tls:", "random:")
+
+
+def show_summary(draft: Stack, plan: Plan) -> None:
+    """Print the summary and the warnings that the program would print in a preview."""
+    say(indent(render(preview_summary(plan, draft.folder)), "  "))
+    say(f"  {'details':<11}{draft.engine.log}")
+    for warning in preview_warnings(plan):
+        say(warning, "yellow")
 
 
 def show_preview(draft: Stack) -> list[Step]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -48,6 +49,9 @@ class PlainSettings(StackSettings):
 
 class FakeEngine(Engine):
     fake: Backend
+
+    def version(self) -> str:
+        return "3.226.0"
 
     def preview(self, *_: Any, **__: Any) -> list[Any]:
         return []
@@ -112,6 +116,8 @@ def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     """Return a FakeStack, and fake what the commands would ask of vendors and of the cluster."""
     stack = FakeStack(folder)
     monkeypatch.setenv("XDG_STATE_HOME", str(folder))
+    if "CLOUDFLARE_BASE_URL" not in os.environ:
+        monkeypatch.setenv("CLOUDFLARE_BASE_URL", "http://127.0.0.1:1")
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:1")
     monkeypatch.setattr(Origin, "of", lambda _: LAPTOP)
     monkeypatch.setattr(Losses, "of", lambda _: Losses())

@@ -12,20 +12,17 @@ from honeydue.images.checkout import Checkout
 from honeydue.release.drift import detection
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.summary import render, summarize
+from honeydue.release.planning.summary import Line, render, summarize
 
 
 def announce(plan: Plan, *, with_dangers: bool) -> None:
     """Print the planned changes. Warn about risky ones, and about drift that will remain."""
-    lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
-        if not plan.target:
-            lines += _checkouts(plan)
-        for problem in alerts.unconfigured_warnings(plan.settings.config):
-            pulumi.log.warn(
-                f"{problem.about} are {problem.symptom}: {problem.cause}\n  fix: {problem.fix}"
-            )
-    pulumi.log.info(render(lines))
+        for warning in preview_warnings(plan):
+            pulumi.log.warn(warning)
+        pulumi.log.info(render(preview_summary(plan, Path())))
+    else:
+        pulumi.log.info(render(summarize(plan)))
     if with_dangers:
         for danger in dangers(plan):
             pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative or ''}".strip())
@@ -40,18 +37,28 @@ def announce(plan: Plan, *, with_dangers: bool) -> None:
         )
 
 
-def _checkouts(plan: Plan) -> list[tuple[str, str]]:
-    """Return the lines of the plan's summary that describe the application's source code.
+def preview_warnings(plan: Plan) -> list[str]:
+    """Return the warnings about alerts and backups that are not configured."""
+    return [
+        f"{problem.about} are {problem.symptom}: {problem.cause}\n  fix: {problem.fix}"
+        for problem in alerts.unconfigured_warnings(plan.settings.config)
+    ]
+
+
+def preview_summary(plan: Plan, project: Path) -> list[Line]:
+    """Return the plan's summary. For a deploy, add lines about the application's source code.
 
     They compare each commit to be deployed with the running one, and point out local Git checkouts
     that are ahead of the configured commit.
     """
-    lines = []
+    lines = summarize(plan)
+    if plan.target:
+        return lines
     before = plan.history.current.commits if plan.history.current else {}
     built = services.built(plan.settings.services)
     by_repository = {service.repository: service for service in built}
     for service in by_repository.values():
-        checkout = Checkout(Path(), plan.settings.config, service)
+        checkout = Checkout(project, plan.settings.config, service)
         commit = plan.release.commits[service.name]
         if before.get(service.name, commit) != commit:
             lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
