@@ -81,6 +81,21 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
     assert {record["type"] for record in dns_records()} == {"A"}
 
 
+def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
+    pods = templates(operator)
+    operator.behave("api", "never-ready")
+    with operator.terminal(*DEPLOY, "--no-backup") as terminal:
+        if versions.has_the_previous_version():  # Otherwise this is the first `ops deploy`.
+            terminal.wait_for("skipped, because only")
+        terminal.wait_for("Readiness probe failed")
+        os.killpg(terminal.process.pid, signal.SIGINT)
+        text = terminal.wait_for_exit()
+        assert terminal.process.wait() == 130
+    paste(operator, r"fix: (ops [\w -]+)", text)
+    assert templates(operator) == pods
+    discard_commits_after(operator, operator.revisions()[0]["commit"])
+
+
 def test_a_release_is_previewed_and_gets_a_backup_before_its_migration(operator: Operator) -> None:
     earlier = migrations(operator)
     set_commit(operator, "api", "ok")
@@ -156,19 +171,6 @@ def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> N
     assert "| panic: this commit crashes" in text
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
     assert operator.revisions()[-1]["commit"] == good
-
-
-def test_an_interrupted_deploy_prints_how_to_undo_it(operator: Operator) -> None:
-    pods = templates(operator)
-    discard_commits_after(operator, operator.revisions()[0]["commit"])
-    operator.behave("api", "never-ready")
-    with operator.terminal(*DEPLOY, "--no-backup") as terminal:
-        terminal.wait_for("Readiness probe failed")
-        os.killpg(terminal.process.pid, signal.SIGINT)
-        text = terminal.wait_for_exit()
-        assert terminal.process.wait() == 130
-    paste(operator, r"fix: (ops [\w -]+)", text)
-    assert templates(operator) == pods
 
 
 def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: User) -> None:

@@ -81,6 +81,8 @@ def laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Laptop:
 def test_new_code_gets_the_summary_without_a_preview(
     laptop: Laptop, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    laptop.stack.release("bbbbbbb", {"alerts": None})
+    capsys.readouterr()
     for name in (".git/index", "honeydue/__pycache__/a.pyc", "Pulumi.staging.yaml"):
         laptop.write(f"infra/{name}")
     assert not laptop.previews("ccccccc")
