@@ -9,7 +9,6 @@ Objects use lightkube's types, and objects.py has accessors for them. Use `reque
 from __future__ import annotations
 
 import json
-import weakref
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -29,6 +28,7 @@ from lightkube.types import PatchType
 from honeydue import suggest
 from honeydue.clients.kubernetes.failover import (
     TIMED_OUT,
+    Connections,
     Failover,
     cause_of,
     message_in,
@@ -64,8 +64,6 @@ APPLY: Final = "APPLY"
 JSON_PATCH: Final = "JSON_PATCH"
 """A pseudo HTTP method that sends a PATCH with a list of operations (RFC 6902)."""
 TIMEOUT: Final = 5.0  # seconds; the API server's etcd health check takes up to 2
-IDLE_SECONDS: Final = 60
-"""How long an idle connection is kept. The API server closes it after 90 seconds."""
 _ANY_MANAGER: Final = "https://manager.invalid"
 """A placeholder URL, which the `Failover` transport replaces with an API server's address."""
 _PATCHES: Final = {
@@ -125,10 +123,7 @@ class Kubernetes:
         """The URL of each control plane node's API server, by node name."""
         if transport is None:
             context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
-            # Each followed log holds a connection, and the default allows only a hundred.
-            limits = httpx2.Limits(max_connections=None, keepalive_expiry=IDLE_SECONDS)
-            transport = httpx2.HTTPTransport(verify=context, limits=limits)
-        weakref.finalize(self, transport.close)
+            transport = Connections(context)
         self._failover = Failover(self.servers, transport)
         self._direct = httpx2.Client(transport=transport, timeout=TIMEOUT)
         self._with_failover = httpx2.Client(transport=self._failover, timeout=TIMEOUT)

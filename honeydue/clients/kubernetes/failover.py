@@ -1,4 +1,4 @@
-"""An HTTP transport that fails over between Kubernetes API servers, and its TLS setup.
+"""An HTTP transport that fails over between Kubernetes API servers, and its connections.
 
 Each manager (control plane node) runs one API server.
 """
@@ -9,6 +9,7 @@ import json
 import os
 import re
 import ssl
+import weakref
 from base64 import b64decode
 from collections.abc import Mapping
 from typing import Final
@@ -20,6 +21,45 @@ from honeydue.errors import UnreachableError
 from honeydue.local.waiting import waiting_for
 
 TIMED_OUT: Final = "no response"
+IDLE_SECONDS: Final = 60
+"""How long an idle connection is kept. The API server closes it after 90 seconds."""
+
+
+class Connections(httpx2.BaseTransport):
+    """A connection pool that is replaced when one of its connections breaks.
+
+    After a change of network or a server's reset, all idle connections are dead without being
+    closed. Each would otherwise fail one request.
+    """
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        self._context = context
+        self._pool = _Pool(context)
+
+    def handle_request(self, request: httpx2.Request) -> httpx2.Response:
+        pool = self._pool
+        try:
+            response = pool.transport.handle_request(request)
+        except httpx2.TransportError as error:
+            if _was_connected(error) and pool is self._pool:
+                self._pool = _Pool(self._context)
+            raise
+        response.extensions["pool"] = pool  # A replaced pool must stay open for a followed log.
+        return response
+
+
+class _Pool:
+    """Closes its connections once no client and no response refers to it."""
+
+    def __init__(self, context: ssl.SSLContext) -> None:
+        # Each followed log holds a connection, and the default allows only a hundred.
+        limits = httpx2.Limits(max_connections=None, keepalive_expiry=IDLE_SECONDS)
+        self.transport = httpx2.HTTPTransport(verify=context, limits=limits)
+        weakref.finalize(self, self.transport.close)
+
+
+def _was_connected(error: httpx2.TransportError) -> bool:
+    return not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
 
 
 class Failover(httpx2.BaseTransport):
@@ -33,19 +73,23 @@ class Failover(httpx2.BaseTransport):
 
     @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
-        problems = []
-        for name in sorted(self._servers, key=lambda manager: manager != self.current_manager):
+        problems: dict[str, str] = {}
+        remaining = sorted(self._servers, key=lambda manager: manager != self.current_manager)
+        while remaining:
+            name = remaining.pop(0)
             try:
                 response = self._transport.handle_request(_for_server(self._servers[name], request))
                 response.read()
             except httpx2.TransportError as error:
-                problems.append(f"{name}: {cause_of(error)}")
+                if _was_connected(error) and not problems:
+                    remaining.append(name)  # It may respond on a new connection.
+                problems[name] = f"{name}: {cause_of(error)}"
                 continue
             if _is_usable(request, response):
                 self.current_manager = name
                 return response
-            problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
-        what = f"no API server is reachable ({'; '.join(problems)})"
+            problems[name] = f"{name}: {response.status_code} {message_in(response.text)}".rstrip()
+        what = f"no API server is reachable ({'; '.join(problems.values())})"
         raise UnreachableError(what, suggest.ops("status"))
 
     def prefer_another(self) -> None:

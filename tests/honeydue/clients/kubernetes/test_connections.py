@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import threading
 import time
 from collections.abc import Iterator
@@ -15,11 +16,14 @@ from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.cluster.certificates import self_signed
 
+LOG = b"a line\n" * 20_000  # more than the client reads at once
+
 
 class Manager(ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.is_silent = False
+        self.dead_ports: set[int] = set()
         self.client_ports: list[int] = []
         """The source port of each request, which identifies its connection."""
 
@@ -30,8 +34,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.server.client_ports.append(self.client_address[1])
-        if not self.server.is_silent:
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+        if self.client_address[1] in self.server.dead_ports:
+            self.close_connection = True
+        elif not self.server.is_silent:
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(LOG) + LOG)
 
 
 @contextmanager
@@ -44,19 +50,37 @@ def serving(manager: Manager) -> Iterator[Manager]:
             manager.shutdown()
 
 
+def kubeconfig_of(*managers: Manager) -> str:
+    certificate, key = (pem.decode() for pem in self_signed("admin", ca=True))
+    servers = {f"honeydue-{number}": "127.0.0.1" for number in range(len(managers))}
+    text = kubeconfig(
+        servers=servers, server_ca=certificate, user="admin", certificate=certificate, key=key
+    )
+    for manager in managers:
+        text = text.replace("https://127.0.0.1:6443", f"http://127.0.0.1:{manager.server_port}", 1)
+    return text
+
+
+def test_dead_idle_connections_fail_no_request_and_end_no_followed_log() -> None:
+    with serving(Manager()) as manager:
+        cluster = shared_client(kubeconfig_of(manager))
+        followed, *finished = (cluster.lines("/log", silence=60) for _ in range(5))
+        for lines in (followed, *finished):
+            first_line = next(lines)
+        for lines in finished:
+            list(lines)
+        manager.dead_ports = set(manager.client_ports)
+        assert cluster.try_request("GET", "/version").ok
+        gc.collect()
+        assert first_line + b"".join(followed) == LOG
+
+
 def test_a_connection_outlives_a_pause_and_a_silent_manager_is_tried_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(client, "TIMEOUT", 2)
-    certificate, key = (pem.decode() for pem in self_signed("admin", ca=True))
-    servers = {"honeydue-1": "127.0.0.1", "honeydue-2": "127.0.0.1"}
-    text = kubeconfig(
-        servers=servers, server_ca=certificate, user="admin", certificate=certificate, key=key
-    )
     with serving(Manager()) as first, serving(Manager()) as second:
-        for manager in (first, second):
-            url = f"http://127.0.0.1:{manager.server_port}"
-            text = text.replace("https://127.0.0.1:6443", url, 1)
+        text = kubeconfig_of(first, second)
         shared_client(text).request("GET", "/version")
         monotonic = time.monotonic
         monkeypatch.setattr(time, "monotonic", lambda: monotonic() + 30)
