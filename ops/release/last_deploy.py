@@ -40,6 +40,8 @@ class LastDeploy:
             return "the settings have changed"
         if live.history.attempts:
             return "an earlier run did not finish"
+        if self._stack.settings.get("honeydue:move"):
+            return "honeydue:move is set"
         if not live.inspection:
             return "the cluster is unreachable"
         if live.drifts:

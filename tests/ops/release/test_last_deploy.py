@@ -110,6 +110,7 @@ def test_a_dry_run_always_previews_and_records_nothing(laptop: Laptop) -> None:
     assert laptop.previews("ccccccc")
 
 
+MOVE: Final = {"users": "new", "worker": "new", "kubeconfig": "old.yaml"}
 CHANGES: Final[dict[str, Callable[[Laptop], object]]] = {
     "a variable": lambda laptop: laptop.stack.edit({"environment.EMAIL_PORT": "2525"}),
     "the firewall": lambda laptop: laptop.stack.edit({"operator.sshCidrs": []}),
@@ -122,6 +123,7 @@ CHANGES: Final[dict[str, Callable[[Laptop], object]]] = {
     "no record": lambda laptop: laptop.patch.setenv("XDG_STATE_HOME", str(laptop.folder)),
     "a lost node": lambda laptop: laptop.stack.api.listed.pop("honeydue-1"),
     "IP ranges": lambda laptop: laptop.patch.setattr(public, "IPV4_CIDRS", public.IPV4_CIDRS[1:]),
+    "the move": lambda laptop: laptop.stack.release("ccccccc", {"move": MOVE}),
     "drift": Laptop.scale_manually,
     "a failed deploy": Laptop.fail_a_deploy,
     "a rolled-back update": Laptop.roll_back_an_update,
