@@ -137,8 +137,7 @@ def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
             credentials["SERVER"] = "{PGHOST}:{PGPORT}".format_map(server.address)
         if repository := container.environment.get("RESTIC_REPOSITORY"):
             credentials["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, repository)
-        return Program(
-            as_postgres("busybox", *container.command), credentials
-        )  # Both images use busybox.
+        # Both images use busybox.
+        return Program(as_postgres("busybox", *container.command), credentials)
 
     return {"postgres": start, "restic": start}

@@ -402,7 +402,10 @@ def _describe(problem: Problem) -> str:
 def ping(url: str, is_success: bool, text: str) -> str:
     """Send a success or failure ping to Healthchecks. Return why delivery failed, or ""."""
     parts = urlsplit(url)
-    target = parts._replace(path=parts.path.rstrip("/") + ("" if is_success else "/fail")).geturl()
+    path = parts.path.rstrip("/")
+    if not is_success:
+        path += "/fail"
+    target = parts._replace(path=path).geturl()
     post = request.Request(target, text.encode(), {**_USER_AGENT, "Content-Type": "text/plain"})
     try:
         with request.urlopen(post, timeout=TIMEOUT_SECONDS) as response:

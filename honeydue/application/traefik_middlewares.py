@@ -158,9 +158,8 @@ def _say(line: str) -> None:
 
 def _name(service: str, middleware: Middleware) -> str:
     digest = content_hash({"spec": json.dumps(_spec(middleware), sort_keys=True)})
-    return re.sub(
-        "-+", "-", f"{service}-{middleware.kind.lower()}-{digest}"
-    )  # as Traefik normalizes it
+    # Traefik collapses repeated hyphens in the same way.
+    return re.sub("-+", "-", f"{service}-{middleware.kind.lower()}-{digest}")
 
 
 def _spec(middleware: Middleware) -> Mapping[str, Any]:

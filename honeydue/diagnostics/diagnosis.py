@@ -424,9 +424,8 @@ def is_in_canary(deployment: Deployment) -> bool:
         for writer in metadata(deployment).managedFields or ()
         if writer.manager == CLIENT_NAME
     ]
-    return bool(filled(deployment.spec).paused) and "f:paused" in str(
-        [writer.fieldsV1 for writer in ours]
-    )
+    fields = str([writer.fieldsV1 for writer in ours])
+    return bool(filled(deployment.spec).paused) and "f:paused" in fields
 
 
 def _deployment(deployment: Deployment) -> Finding | None:

@@ -66,9 +66,8 @@ def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[
     grouped: dict[str, list[Request]] = {name: [] for name in services if services[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in grouped}
     for request in logged:
-        if name := backends.get(request.backend) or service_for(
-            services, request.host, request.path
-        ):
+        name = backends.get(request.backend) or service_for(services, request.host, request.path)
+        if name:
             grouped[name].append(request)
     return {
         name: requests.with_long_polls(own, requests.long_polls(own))

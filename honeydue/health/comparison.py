@@ -126,9 +126,8 @@ class Trial:
         is_over = self.seconds >= period + OVERTIME_SECONDS
         if regression := self._regression(LAST_SIGNIFICANCE if is_over else SIGNIFICANCE):
             return regression
-        is_a_fix = is_worse(Counts.of(self.new, "ok"), Counts.of(self.old, "ok")) and is_worse(
-            Counts.of(self.old), Counts.of(self.new)
-        )
+        succeeds_more = is_worse(Counts.of(self.new, "ok"), Counts.of(self.old, "ok"))
+        is_a_fix = succeeds_more and is_worse(Counts.of(self.old), Counts.of(self.new))
         if is_over or is_a_fix:
             return "promote"
         return "wait" if self._is_suspicious or self._needs_more_time(period) else "promote"

@@ -215,6 +215,6 @@ def has_docker_daemon() -> bool:
 
     Builds do not depend on this: the docker CLI can also use Colima or a remote builder.
     """
-    return "DOCKER_HOST" in os.environ or any(
-        Path(socket).expanduser().exists() for socket in SOCKETS
-    )
+    if "DOCKER_HOST" in os.environ:
+        return True
+    return any(Path(socket).expanduser().exists() for socket in SOCKETS)

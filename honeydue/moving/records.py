@@ -60,5 +60,8 @@ def renames(
         deactivated = [(record, parked(side_of(record), host, zone)) for record in source]
         # Cloudflare allows no other record with the same name as a CNAME.
         has_cname = any(record.type == "CNAME" for record in (*source, *target))
-        changes += deactivated + activated if has_cname else activated + deactivated
+        if has_cname:
+            changes += deactivated + activated
+        else:
+            changes += activated + deactivated
     return changes

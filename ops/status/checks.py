@@ -258,12 +258,13 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
         return
     mask = masking(cluster)
     for finding in findings:
+        log: tuple[str, ...] = ()
+        if finding.critical and finding.pods:
+            log = last_log_lines(cluster, finding.pods[0], mask)
         yield replace(
             finding,
             message=mask(finding.message),
-            log=last_log_lines(cluster, finding.pods[0], mask)
-            if finding.critical and finding.pods
-            else (),
+            log=log,
             critical=finding.critical and not _is_in_maintenance(snapshot),
         )
 

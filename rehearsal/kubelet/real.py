@@ -114,7 +114,8 @@ def _full_name(image: str) -> str:
     `redis:8@sha256:…` → `docker.io/library/redis@sha256:…`
     """
     name = re.sub(r":[^:/]+@", "@", image)
-    name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
+    if not re.match(r"[^/]+[.:][^/]+/", name):
+        name = f"docker.io/{name}"
     return re.sub(r"^docker\.io/(?=[^/]+$)", "docker.io/library/", name)
 
 

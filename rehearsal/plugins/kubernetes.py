@@ -235,7 +235,8 @@ def path_of(type_: str, id_: str) -> str:
 def _at(inputs: Properties, path: str) -> Any:
     value: Any = inputs
     for name in path.split("."):
-        value = value.get(name) if isinstance(value, dict) else value  # it may be UNKNOWN
+        if isinstance(value, dict):  # it may be UNKNOWN
+            value = value.get(name)
     return value
 
 

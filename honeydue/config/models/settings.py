@@ -1,6 +1,7 @@
 """The top-level settings model, and the values that each service derives from it.
 
-In Pulumi.<stack>.yaml, keys are in camelCase with the prefix `honeydue:`. parsing.py loads them.
+In Pulumi.<stack>.yaml, keys are in camelCase with the prefix `honeydue:`.
+loading/parsing.py loads them.
 """
 
 from __future__ import annotations

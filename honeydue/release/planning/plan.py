@@ -220,9 +220,8 @@ class Plan:
     def canaries(self) -> list[str]:
         """The services whose rollouts will pause to test one new pod."""
         # A canary would prolong the time in which users write to two databases.
-        has_same_database = {revision.database for revision in self.history.live} == {
-            self.release.database
-        }
+        databases = {revision.database for revision in self.history.live}
+        has_same_database = databases == {self.release.database}
         if not (self.verify_seconds and self._is_new_release and has_same_database):
             return []
         declared = self.settings.services.values()
@@ -242,9 +241,9 @@ class Plan:
 
         A migration can break even the services whose pods are not replaced.
         """
-        return bool(self.migrations) or any(
-            revision.migrations for revision in self.history.unfinished
-        )
+        if self.migrations:
+            return True
+        return any(revision.migrations for revision in self.history.unfinished)
 
     @property
     def affected_services(self) -> list[str]:

@@ -182,9 +182,9 @@ def later_schema_changes(history: History, target: int, database: str) -> list[R
         for revision in history.revisions
         if revision.number > since and revision.database == database
     ]
-    return [revision for revision in later if revision.migrations] or [
-        revision for revision in later if revision.backup
-    ]
+    if migrated := [revision for revision in later if revision.migrations]:
+        return migrated
+    return [revision for revision in later if revision.backup]
 
 
 def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:

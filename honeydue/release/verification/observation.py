@@ -217,7 +217,8 @@ class Verification:
                 continue
             for pod in observation.pods:
                 if is_true(pod, "Ready"):
-                    observation.since = observation.since or time.monotonic()
+                    if not observation.since:
+                        observation.since = time.monotonic()
                     observation.exits.setdefault(uid_of(pod), health.exit_count(pod.to_dict()))
                 earlier = observation.exits.get(uid_of(pod))
                 if earlier is not None and (failure := health.pod_failure(pod.to_dict(), earlier)):
@@ -341,7 +342,8 @@ class Verification:
 
         If a file was already saved during this deploy, return that file's path instead.
         """
-        self._evidence = self._evidence or self._save(set(self._changed), reason)
+        if not self._evidence:
+            self._evidence = self._save(set(self._changed), reason)
         return self._evidence
 
     def _save(self, names: set[str], reason: str) -> Path | None:

@@ -100,13 +100,13 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
 RESTORED = ["honeydue-1 takes pods", "honeydue-1 has its users"]
 
 
-def one(name: str, how: str) -> list[str]:
+def events_of(name: str, how: str) -> list[str]:
     return [f"{name} {event}" for event in ("loses its users", how, "takes pods", "has its users")]
 
 
 def test_a_restart_reboots_one_node_after_the_other(lab: Lab) -> None:
     assert restart(lab.stack, yes=True)
-    assert lab.events == [event for name in NODES for event in one(name, "reboots")]
+    assert lab.events == [event for name in NODES for event in events_of(name, "reboots")]
     assert unfinished(lab.fake_cluster) is None
 
 
@@ -123,7 +123,7 @@ def test_killed_restart_resumes_and_reboots_no_node_twice(
     with pytest.raises(OpsError, match="first: ops nodes restart"):
         upgrade(lab.stack, yes=True)
     assert restart(lab.stack, yes=True)
-    assert lab.events == [event for name in NODES for event in one(name, "reboots")]
+    assert lab.events == [event for name in NODES for event in events_of(name, "reboots")]
 
 
 @pytest.mark.parametrize("command", [restart, replace])
@@ -196,7 +196,7 @@ def test_maintenance_refuses_a_node_that_the_quorum_needs(lab: Lab) -> None:
     lab.events.clear()
     lab.fake_cluster.health["honeydue-3"] = HEALTHY
     assert replace(lab.stack, "honeydue-3", yes=True)
-    assert lab.events == one("honeydue-3", "is new")
+    assert lab.events == events_of("honeydue-3", "is new")
     with pytest.raises(OpsError, match="there is no node honeydue-9"):
         replace(lab.stack, "honeydue-9", yes=True)
 
@@ -225,7 +225,7 @@ def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
     assert upgrade(lab.stack, "v1.37", yes=True)
     assert lab.stack.settings.written()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
     assert lab.applied == {"honeydue:k3s": lab.stack.settings.written()["honeydue:k3s"]}
-    assert lab.events == [event for name in NODES for event in one(name, "is new")]
+    assert lab.events == [event for name in NODES for event in events_of(name, "is new")]
     assert "is untested" in capsys.readouterr().out
 
 
@@ -263,7 +263,7 @@ def test_maintenance_skips_a_node_that_was_removed_from_the_settings(lab: Lab) -
     create_plan(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.request("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
-    assert lab.events == one("honeydue-1", "is new")
+    assert lab.events == events_of("honeydue-1", "is new")
 
 
 def test_only_one_of_two_operators_begins_a_maintenance(lab: Lab) -> None:
