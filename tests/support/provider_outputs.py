@@ -28,10 +28,11 @@ def images(resource: Recorded) -> dict[str, str]:
 def vendor(resource: Recorded) -> Mapping[str, Any]:
     """Return the simulated provider outputs for a resource."""
     kind = resource.type.rpartition(":")[2]
-    if kind == "Command" and resource.name.startswith(
-        "release"
-    ):  # what honeydue/images/build.py prints
+    if kind == "Command" and resource.name.startswith("release"):
+        # what honeydue/images/build.py prints
         return {"stdout": json.dumps({"images": images(resource), "built": 0})}
+    if resource.type.startswith("kubernetes:") and kind == "Ingress":
+        return {"id": "{namespace}/{name}".format_map(resource.inputs["metadata"])}
     if kind == "PrimaryIp":
         (number,) = re.findall(r"-(\d+)-ipv", resource.name)
         ipv4 = resource.inputs["type"] == "ipv4"
