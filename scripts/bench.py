@@ -74,10 +74,10 @@ ratios do.
 {times}
 
 A deploy is `ops deploy --no-verify` of a change in the api, and a rollback is
-`ops rollback --no-verify` of that change. Both sides build and push the image for a deploy, and
-both wait for the pods. `ops deploy` also takes a backup, and checks whether the other two services
-have changed. The `kubectl` baselines mostly wait for pods, so a slower machine has higher ratios in
-those rows.
+`ops rollback --no-verify` of that change. Each deploy follows another, so it has no preview.
+Both sides build and push the image for a deploy, and both wait for the pods.
+`ops deploy` also takes a backup, and checks whether the other two services have changed.
+The `kubectl` baselines mostly wait for pods, so a slower machine has higher ratios in those rows.
 
 The verified deploy observes the new pods for 60 s, at 3 requests a second. No other run has that
 traffic.
@@ -216,8 +216,8 @@ def change_the_api(operator: Operator) -> None:
 
 
 def measure_releases(operator: Operator, results: Results) -> None:
-    # `ops deploy` skips its preview only if nothing but commits has changed since the last run.
-    # So an untimed deploy applies this setting.
+    # `ops deploy` skips its preview only if nothing but commits has changed since the last deploy.
+    # So an untimed deploy applies this setting, and all deploys precede the rollbacks.
     operator.edit("honeydue:verifySeconds", lambda _: "60")
     change_the_api(operator)
     operator.must(*DEPLOY, "--no-verify")
@@ -227,16 +227,20 @@ def measure_releases(operator: Operator, results: Results) -> None:
         results.add("a verified deploy", timed(operator, *DEPLOY))
 
     # The baseline runs in the middle, so that a gradual change in the machine's load cancels out.
-    with distant_cluster(operator):
-        deploy_and_roll_back(operator, results, suffix=" with latency")
-    deploy_and_roll_back(operator, results)
-    with distant_cluster(operator):
-        deploy_and_roll_back(operator, results, suffix=" with latency")
+    for measure_command in (measure_deploy, measure_rollback):
+        with distant_cluster(operator):
+            measure_command(operator, results, " with latency")
+        measure_command(operator, results, "")
+        with distant_cluster(operator):
+            measure_command(operator, results, " with latency")
 
 
-def deploy_and_roll_back(operator: Operator, results: Results, suffix: str = "") -> None:
+def measure_deploy(operator: Operator, results: Results, suffix: str) -> None:
     change_the_api(operator)
     results.add(f"a deploy{suffix}", timed(operator, *DEPLOY, "--no-verify"))
+
+
+def measure_rollback(operator: Operator, results: Results, suffix: str) -> None:
     rollback = timed(operator, *ROLLBACK, "--no-verify")
     results.add(f"a rollback{suffix}", rollback)
     first_pod = seconds_until_first_pod(operator, rollback.started_at)
