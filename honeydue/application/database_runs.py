@@ -24,6 +24,7 @@ from honeydue.clients.kubernetes.objects import container_statuses, filled, labe
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
+from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import Report
 
 BOOK: Final = "docs/book/14-backups-and-restores.md"
@@ -49,11 +50,14 @@ def run(cluster: Cluster, settings: Settings, action: str, report: Report, **var
             with suppress(OpsError):  # That run is for another backup, or predates this release.
                 _follow(cluster, last, report)
         jobs.delete(cluster, last)
+
     # The cluster's Secrets may be outdated, so give this job the credentials from the config.
-    for secret, credentials in secrets.items():
+    def replace_secret(secret: str) -> None:
         meta = ObjectMeta(name=f"{secret}-{action}")
         cluster.delete(Secret, filled(meta.name))
-        cluster.create(Secret(metadata=meta, stringData=dict(credentials)))
+        cluster.create(Secret(metadata=meta, stringData=dict(secrets[secret])))
+
+    map_concurrently(replace_secret, secrets)
     job = Job(metadata=ObjectMeta(name=name), spec=_spec(cron_job, action, variables))
     return _follow(cluster, cluster.create(job), report)
 

@@ -144,10 +144,11 @@ class Cluster(Kubernetes):
         """Return all nodes, including etcd members without a Node. Raises UnreachableError."""
         listed = self.all(core_v1.Node)
         # Query concurrently, because each unreachable node takes the full timeout.
-        with ThreadPoolExecutor(len(listed) or 1) as pool:
+        with ThreadPoolExecutor(len(listed) + 1) as pool:
+            members = pool.submit(self._members)
             described = map(_describe, listed, pool.map(self._readiness, listed))
             nodes = {node.name: node for node in described}
-        for name in self._members().keys() - nodes.keys():
+        for name in members.result().keys() - nodes.keys():
             why = "it is an etcd member without a Node object"
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes

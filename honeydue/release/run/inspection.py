@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
@@ -39,7 +40,9 @@ class Inspection:
     @staticmethod
     def of(cluster: Cluster, resources: list[Entry], expected: detection.Expected) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
-        workloads = revert.workloads(cluster)
+        with ThreadPoolExecutor(1) as pool:
+            nodes = pool.submit(cluster.all, Node)
+            workloads = revert.workloads(cluster)
         generations = revert.generations(workloads)
         deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
         down = [
@@ -47,7 +50,7 @@ class Inspection:
             for deployment in deployments
             if not filled(deployment.status).availableReplicas
         ]
-        readiness = {name_of(node): is_true(node, "Ready") for node in cluster.all(Node)}
+        readiness = {name_of(node): is_true(node, "Ready") for node in nodes.result()}
         drifts = detection.compare(cluster, resources, expected)
         return Inspection(drifts, down, generations, readiness)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
@@ -86,16 +87,20 @@ def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> P
     """
     if not names:
         return None
+    with ThreadPoolExecutor() as pool:
+        nodes = pool.submit(cluster.all, Node)
+        mask = pool.submit(masking, cluster)
+        all_pods = pool.submit(cluster.all, Pod, with_ended=True)
+        events = cluster.all(Event)
     # A request for a log on an unreachable node would time out.
-    lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
-    pods = [pod for pod in cluster.all(Pod, with_ended=True) if node_of(pod) not in lost]
+    lost = {name_of(node) for node in nodes.result() if not is_true(node, "Ready")}
+    pods = [pod for pod in all_pods.result() if node_of(pod) not in lost]
     pods = [pod for name in sorted(names) for pod in _newest(pods, name)]
     if not pods:
         return None
-    events = cluster.all(Event)
     text = "\n".join(map_concurrently(lambda pod: "\n".join(_describe(cluster, pod, events)), pods))
     lines = f"{reason}\n\nThe newest pod of each service comes first.\n\n{text}".split("\n")
-    return save_file(f"{stack}-pods.log", "\n".join(map(masking(cluster), lines)))
+    return save_file(f"{stack}-pods.log", "\n".join(map(mask.result(), lines)))
 
 
 def _newest(pods: Sequence[Pod], name: str) -> list[Pod]:
