@@ -30,6 +30,7 @@ class Resources:
     def __init__(self, plan: Plan, previous: State) -> None:
         self._previous = previous
         self._declared: dict[pulumi.Resource, Declaration] = {}
+        self._applied: set[pulumi.Resource] = set()
         self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
         amend_all(self._watch)
 
@@ -52,7 +53,11 @@ class Resources:
 
     async def are_applied(self, resources: Iterable[Any]) -> bool:
         """Wait for the resources. Return False if `--target` or `--exclude` skipped a change."""
-        return all(await asyncio.gather(*map(self._is_applied, resources)))
+        unchecked = set(resources) - self._applied
+        if not all(await asyncio.gather(*map(self._is_applied, unchecked))):
+            return False
+        self._applied |= unchecked
+        return True
 
     async def _is_applied(self, resource: Any) -> bool:
         if not await value_of(resource.id):
@@ -83,13 +88,9 @@ class Resources:
     async def object_names(self) -> set[tuple[str, str]]:
         """Return the kind and name of every declared Kubernetes object."""
         objects: list[Any] = self.of("kubernetes")
-        return {
-            (
-                self._declared[item].type_.rpartition(":")[2],
-                (await value_of(item.id)).rpartition("/")[2],
-            )
-            for item in objects
-        }
+        kinds = [self._declared[item].type_.rpartition(":")[2] for item in objects]
+        ids = await asyncio.gather(*(value_of(item.id) for item in objects))
+        return {(kind, id_.rpartition("/")[2]) for kind, id_ in zip(kinds, ids, strict=True)}
 
 
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
