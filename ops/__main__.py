@@ -20,6 +20,10 @@ def main() -> int:
     # Skip garbage collection at exit, which takes 0.3 seconds with the provider SDKs loaded.
     atexit.register(gc.freeze)
 
+    # A background thread imports those SDKs for seconds. By default, every read and write of the
+    # other threads would then wait 5 ms for the interpreter lock.
+    sys.setswitchinterval(0.0005)
+
     # Pulumi's gRPC runs in this process. On macOS its fork handlers write to or close the pipes of
     # the Automation API's subprocesses (grpc issues 19208 and 37642). gRPC reads this on import.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
