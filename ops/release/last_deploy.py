@@ -48,7 +48,7 @@ class LastDeploy:
             return "the cluster has drifted"
 
         if not self._program:
-            return "a file of this repository cannot be read"
+            return "a file of the infrastructure repository cannot be read"
         try:
             recorded = self._file().read_text().split()
         except (OSError, ValueError):
@@ -79,7 +79,7 @@ class LastDeploy:
         installed = Path(sysconfig.get_path("purelib")).glob("*.dist-info")
         packages = sorted(package.name for package in installed)
         return {
-            "this repository": self._program,
+            "the infrastructure repository": self._program,
             "an installed version": _hash([sys.version, self._stack.engine.version(), packages]),
             "the Pulumi state": _hash(self._stack.backend.state()),
         }
