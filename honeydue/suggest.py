@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -49,18 +50,21 @@ def full_name(stack: str) -> str:
 
 
 def ops(*arguments: str | None, **flags: str | bool | None) -> str:
-    """Return an `ops` command line, without the arguments and flags that are empty or false.
-
-    `no_verify=True` becomes `--no-verify`, and `service="api"` becomes `--service api`.
-    """
+    """Return an `ops` command line, without the arguments and flags that are empty or false."""
     words = [argument for argument in arguments if argument]
+    return Shell.current().command("ops", " ".join(words + format_flags(flags)))
+
+
+def format_flags(flags: Mapping[str, str | bool | None]) -> list[str]:
+    """Turn `no_verify=True` into `--no-verify`, and `service="api"` into `--service api`."""
+    words = []
     for name, given in flags.items():
         flag = f"--{name.replace('_', '-')}"
         if given is True:
             words.append(flag)
         elif given:
             words.append(f"{flag} {given}")
-    return Shell.current().command("ops", " ".join(words))
+    return words
 
 
 def pulumi(arguments: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass
 
+from honeydue import suggest
 from honeydue.config.operation import NO_BACKUP, NO_MIGRATION
 from ops.cluster.losses import Losses
 
@@ -42,11 +43,4 @@ class Options:
         for name, variable in (("no_backup", NO_BACKUP), ("no_migration", NO_MIGRATION)):
             if flags.pop(name):
                 words.append(f"{variable}=1")
-        words.append("ops rebuild")
-        for name, given in flags.items():
-            flag = f"--{name.replace('_', '-')}"
-            if given is True:
-                words.append(flag)
-            elif given:
-                words.append(f"{flag} {given}")
-        return " ".join(words)
+        return " ".join([*words, "ops rebuild", *suggest.format_flags(flags)])
