@@ -95,19 +95,18 @@ def checked(live: Sequence[str]) -> list[str]:
 
 def ranges(previous: State, *, offline: bool) -> pulumi.Output[list[str]]:
     """Return Cloudflare's IPv4 and IPv6 ranges: the last known ones if `offline`, or on failure."""
-    known = _last_known(previous)
     if offline:
-        return pulumi.Output.from_input(known)
-    return pulumi.Output.all().apply(lambda _: _current(known))
+        return pulumi.Output.from_input(_last_known(previous))
+    return pulumi.Output.all().apply(lambda _: _current(previous))
 
 
-async def _current(known: list[str]) -> list[str]:
+async def _current(previous: State) -> list[str]:
     try:
         return checked(await asyncio.to_thread(published))
     except _FAILURES as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare did not respond"
         pulumi.log.warn(f"{cause}. The firewall will keep Cloudflare's last known IP ranges.")
-    return known
+    return _last_known(previous)
 
 
 def are_current(previous: State) -> bool:

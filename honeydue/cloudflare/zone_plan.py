@@ -22,7 +22,7 @@ class ZonePlan:
     settings: Mapping[str, object] = field(default_factory=dict)
     """The value of each zone setting."""
     records: Collection[tuple[str, str]] = ()
-    """The name and content of each DNS record."""
+    """The name and content of each DNS record. Some types, such as CAA, have no content."""
     ipv6_records: Collection[str] = ()
     """The resource names of the AAAA records that version 3.1 created."""
     is_offline: bool = False
@@ -36,7 +36,9 @@ def plan_zone(previous: State, operation: Operation) -> ZonePlan:
             setting.get("settingId", ""): setting.get("value")
             for setting in previous.of_type(":ZoneSetting")
         },
-        records={(record["name"], record["content"]) for record in previous.of_type(":DnsRecord")},
+        records={
+            (record["name"], record.get("content", "")) for record in previous.of_type(":DnsRecord")
+        },
         ipv6_records={name for name in names if name.endswith("-aaaa")},
         is_offline=operation.is_rollback,
     )
@@ -66,9 +68,9 @@ def nodes_out_of_dns(
         down = gone | (parked & existing)
     else:
         ready = {name for name in existing if readiness.get(name)}
-        unreachable = (
-            shared_client(kubeconfig).unreachable_managers(ready) if parked & ready else set()
-        )
+        unreachable: set[str] = set()
+        if parked & ready:
+            unreachable = shared_client(kubeconfig).unreachable_managers(ready)
         down = set(
             health.dead_nodes(
                 existing | gone, readiness, gone=gone, unreachable=unreachable & parked

@@ -12,6 +12,7 @@ from honeydue.cloudflare.zone_plan import ZonePlan, plan_zone
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.hetzner.addresses import NodeAddress
 from tests.support import recording, sample
+from tests.support.state import entry
 
 
 @pytest.mark.usefixtures("vendors")
@@ -48,3 +49,9 @@ def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_ren
 
     records = recording.record(program).all("DnsRecord")
     assert [record.ignore_changes for record in records] == [ignored]
+
+
+def test_the_operators_own_record_without_content_does_not_stop_a_rollback() -> None:
+    caa = entry("cloudflare:index/dnsRecord:DnsRecord", "caa", name="example.com", data={})
+    plan = plan_zone(State([caa]), Restore(action="rollback", revision=1))
+    assert plan.records == {("example.com", "")}
