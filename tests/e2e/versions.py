@@ -8,7 +8,7 @@ from typing import Final
 from rehearsal.home import REPOSITORY
 from tests.support.operator import Operator
 
-PREVIOUS_VERSION: Final = "4fd8fe32"
+PREVIOUS_VERSION: Final = "5c81f610"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
