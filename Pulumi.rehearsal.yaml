@@ -65,7 +65,6 @@ config:
     zone: honeydue.test
     suffix: "" # api.honeydue.test, as in production; the default is api-rehearsal.honeydue.test
     ssl: strict
-    clientLimit: 100
 
   # A local registry, which runs only with IMAGES=1. Otherwise a fake registry returns fake digests,
   # and the pods are simulated.

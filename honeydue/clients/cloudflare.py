@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from cloudflare.types.dns import BatchPatchParam
     from cloudflare.types.dns.record_response import AAAARecord, ARecord, CNAMERecord
     from cloudflare.types.origin_ca_certificates import OriginCACertificate
-    from cloudflare.types.rulesets import Phase, PhaseGetResponse
 
 CONSOLE: Final = "https://dash.cloudflare.com"
 TOKENS: Final = f"{CONSOLE}/profile/api-tokens"
@@ -29,7 +28,6 @@ PERMISSIONS: Final = {
     "dns_records": "DNS Edit",
     "settings": "Zone Settings Edit",
     "certificates": "SSL and Certificates Edit",
-    "rulesets": "Zone WAF Edit",
     "access": "Access: Apps and Policies Edit",
     "zones": "Zone Read",
 }
@@ -131,16 +129,6 @@ class Cloudflare:
                     zone_id=self._zone, patches=cast("list[BatchPatchParam]", patches)
                 )
 
-    def ruleset(self, phase: Phase) -> PhaseGetResponse | None:
-        """Return the zone's entry point ruleset for a phase, or None if there is none."""
-        try:
-            with self._request(f"get the {phase} ruleset"):
-                return self._sdk.rulesets.phases.get(phase, zone_id=self._zone)
-        except RefusedError as error:
-            if error.code == "not_found":
-                return None
-            raise
-
     def access_application_id(self, host: str) -> str | None:
         """Return the ID of the Cloudflare Access application that protects the host, if any."""
         with self._request("list Access applications"):
@@ -168,7 +156,6 @@ class Cloudflare:
             "dns_records": lambda: sdk.post(f"{zone}/dns_records", cast_to=object, body={}),
             "settings": lambda: sdk.patch(f"{zone}/settings/ssl", cast_to=object, body={}),
             "certificates": lambda: sdk.origin_ca_certificates.list(zone_id=self._zone),
-            "rulesets": lambda: sdk.post(f"{zone}/rulesets", cast_to=object, body={}),
         }
         missing = []
         for segment, probe in probes.items():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pulumi
 
@@ -13,8 +13,6 @@ from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.clients.pulumi.internals import when_unknown
 from honeydue.errors import OpsError, RefusedError, UnreachableError
-
-Result = TypeVar("Result")
 
 
 class Leftover:
@@ -91,55 +89,24 @@ def before_creating(
         when_unknown(resource.id, run_check)
 
 
-def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Leftover:
-    """Return the reason why the Cloudflare rate limit rule cannot be created.
-
-    Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the zone
-    already has a rate limit ruleset that is empty or named after this cluster. An interrupted run
-    probably created that ruleset without recording it in Pulumi's state.
-    """
-    disable = f"pulumi config set -s {suggest.full_name(stack)} --path honeydue:dns.clientLimit 0"
-    ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
-    if denied:
-        return f"{denied}\n  Or disable the limit, and let one client flood the site: {disable}"
-    if not ruleset:
-        return ""
-    if ruleset.name == cluster or not ruleset.rules:
-        return LEFTOVER
-    return (
-        "would replace the zone's own rate limiting rules (the free plan allows only one). "
-        "Without this limit, only those rules keep one client from flooding the site\n"
-        f"  fix: {disable}"
-    )
-
-
 def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
     """Return the reason why a Cloudflare Access login cannot be set up for the host.
 
     Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the host
     already has an Access application, which Pulumi's state does not record.
     """
-    application, denied = _query(lambda: zone.client().access_application_id(host))
-    if denied:
+    try:
+        application = zone.client().access_application_id(host)
+    except UnreachableError:
+        return ""
+    except RefusedError as error:
+        if error.code != "forbidden":
+            return ""
         return (
-            f"{denied}\n  If it already has that permission, create a team "
-            "on the free plan at "
+            f"requires an additional Cloudflare token permission\n  fix: {error.fix}\n"
+            "  If it already has that permission, create a team on the free plan at "
             "https://one.dash.cloudflare.com\n"
             "  Or disable the login, and let anyone reach the admin hosts: "
             f"pulumi config rm -s {suggest.full_name(stack)} --path honeydue:dns.adminEmails"
         )
     return LEFTOVER if application else ""
-
-
-def _query(request: Callable[[], Result]) -> tuple[Result | None, str]:
-    """Make a Cloudflare API request, and return (response, error message).
-
-    The response is None on failure. The message is empty unless the token is missing a permission.
-    """
-    try:
-        return request(), ""
-    except RefusedError as error:
-        denied = f"requires an additional Cloudflare token permission\n  fix: {error.fix}"
-        return None, denied if error.code == "forbidden" else ""
-    except UnreachableError:
-        return None, ""

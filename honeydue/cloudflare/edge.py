@@ -38,7 +38,7 @@ class EdgeArgs:
 
 
 class Edge(pulumi.ComponentResource):
-    """The Cloudflare zone's TLS settings, rate limit and admin login.
+    """The Cloudflare zone's TLS settings and admin login.
 
     Call `route_traffic` later to add the DNS records.
     """
@@ -65,7 +65,6 @@ class Edge(pulumi.ComponentResource):
             dns=dns,
             token=self._token,
             stack=args.stack,
-            cluster=args.cluster,
             operator_cidrs=args.operator_cidrs,
             checks_zone=not args.plan.is_offline,
         )

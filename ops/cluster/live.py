@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
+from honeydue.cloudflare import client_limit
 from honeydue.config.operation import OPERATION, Operation, Restore
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
@@ -63,8 +64,9 @@ class Live:
 
     def plan(self, stack: Stack, operation: Operation) -> Plan:
         """Return what the Pulumi program will do for this operation. Raises OpsError."""
+        file = {} if operation.is_rollback else stack.settings.decrypted()
+        client_limit.require_removed(stack.backend.state()["resources"], file)
         if isinstance(operation, Restore):
-            file = {} if operation.is_rollback else stack.settings.decrypted()
             plan = restore.plan(stack.name, self.history, operation, file)
         else:
             plan = Plan(self.history, stack.settings.checked(), operation)

@@ -127,8 +127,7 @@ def _drop_what_only_production_has(copied: dict[str, Any], declared: Services) -
     if preset.is_honeydue(declared):
         for name in preset.OF_ONE_STACK:
             copied.get(ENVIRONMENT, {}).pop(name, None)
-    for name in ("suffix", "clientLimit"):  # A zone has only one rate limit.
-        copied.get("honeydue:dns", {}).pop(name, None)
+    copied.get("honeydue:dns", {}).pop("suffix", None)
     if copied.get(RELEASE) == INHERITED:  # only production has those images
         del copied[RELEASE]
     for service in copied.get(SERVICES, {}).values():

@@ -90,7 +90,6 @@ class Vendors:
         find = {
             "hcloud:index/networkSubnet:NetworkSubnet": self._subnet,
             "cloudflare:index/dnsRecord:DnsRecord": self._record,
-            "cloudflare:index/ruleset:Ruleset": self._ruleset,
             "cloudflare:index/originCaCertificate:OriginCaCertificate": self._certificate,
             "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._access,
         }.get(type_)
@@ -133,17 +132,6 @@ class Vendors:
         """Find the Cloudflare Access application for a host. Each host has at most one."""
         id_ = self._cloudflare.access_application_id(inputs["domain"])
         return Existing(id=id_) if id_ else None
-
-    def _ruleset(self, inputs: Inputs) -> Existing | None:
-        """Find the Cloudflare ruleset for the phase in `inputs`. A zone has one per phase.
-
-        Return None if that ruleset belongs to someone else: it has a different name and contains
-        rules.
-        """
-        ruleset = self._cloudflare.ruleset(inputs["phase"])
-        if ruleset and (ruleset.name == inputs["name"] or not ruleset.rules):
-            return Existing(id=ruleset.id)
-        return None
 
     def _certificate(self, inputs: Inputs) -> Existing | None:
         """Find an origin certificate by its public key, as Cloudflare does not return the CSR."""

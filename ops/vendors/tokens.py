@@ -8,12 +8,7 @@ from typing import Final
 from honeydue.clients.cloudflare import TOKENS, Cloudflare
 from honeydue.errors import OpsError
 
-PERMISSIONS: Final = (
-    "DNS Edit",
-    "Zone Settings Edit",
-    "SSL and Certificates Edit",
-    "Zone WAF Edit",
-)
+PERMISSIONS: Final = ("DNS Edit", "Zone Settings Edit", "SSL and Certificates Edit")
 """The permissions that the Cloudflare token needs."""
 FOR_A_REBUILD: Final = ("DNS Edit", "SSL and Certificates Edit")
 

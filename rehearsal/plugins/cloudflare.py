@@ -112,11 +112,6 @@ class CloudflareProvider(Provider):
             changes={"name", "domain", "policies"},
             replaces={"zoneId", "type"},
         ),
-        "Ruleset": CloudflareObject(
-            "/zones/{zoneId}/rulesets",
-            changes={"name", "rules"},
-            replaces={"zoneId", "kind", "phase"},
-        ),
     }
 
     def __init__(self, inputs: Properties) -> None:

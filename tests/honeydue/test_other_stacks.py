@@ -46,7 +46,6 @@ def require_nothing_of_production(other: Recording, stack: str) -> None:
     assert other.all("Server")
     assert other.all("DnsRecord")
     assert not names(other) & names(run())
-    assert not other.all("Ruleset"), "a zone has only one rate limit"
     assert not any(resource.protect for resource in other), "`pulumi destroy` must work"
     for resource in other:
         if resource.type.startswith("hcloud:") and "name" in resource.inputs:

@@ -183,18 +183,18 @@ def test_only_builds_get_the_token_that_may_write() -> None:
 
 
 @pytest.mark.gate
-def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
+def test_a_preview_fails_if_cloudflare_would_reject_the_admin_login(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def planned(resource: Recorded) -> Mapping[str, Any]:
-        new = {"id": ""} if resource.type.endswith(":Ruleset") else {}
+        new = {"id": ""} if resource.type.endswith(":ZeroTrustAccessApplication") else {}
         return {**vendor(resource), **new}
 
-    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: "cannot be had")
-    with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
-        rerun(monkeypatch, preview=True, outputs=planned)
-    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFTOVER)
-    rerun(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
+    monkeypatch.setattr(check_zone, "access_problem", lambda *_: "cannot be had")
+    with pytest.raises(pulumi.RunError, match="adminEmails cannot be had"):
+        rerun(monkeypatch, EVERYTHING, preview=True, outputs=planned)
+    monkeypatch.setattr(check_zone, "access_problem", lambda *_: check_zone.LEFTOVER)
+    rerun(monkeypatch, EVERYTHING, preview=True, outputs=planned)  # as in `ops repair`
 
 
 @pytest.mark.gate

@@ -223,7 +223,7 @@ class Lab:
             for network in hetzner["networks"].values()
             for subnet in network["subnets"]
         }
-        kinds = ("records", "certificates", "rulesets", "access_apps")
+        kinds = ("records", "certificates", "access_apps")
         existing |= {id_ for kind in kinds for id_ in cloudflare.get(kind, ())}
         known = {
             resource["id"]

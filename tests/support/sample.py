@@ -56,7 +56,6 @@ CONFIG: Final[dict[str, Any]] = {
         "zoneId": "0123456789abcdef0123456789abcdef",
         "zone": "myhoneydue.com",
         "ssl": "flexible",
-        "clientLimit": 100,
     },
     "docker:registryAuth": [
         {

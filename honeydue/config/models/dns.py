@@ -8,7 +8,7 @@ from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_val
 
 from honeydue.config import stacks
 from honeydue.config.models import validators
-from honeydue.config.models.base import Boolean, Integer, Section, refuse, secret, text
+from honeydue.config.models.base import Boolean, Section, refuse, secret, text
 from honeydue.config.models.services import HostAndPath
 from honeydue.config.models.validators import matching
 
@@ -34,22 +34,11 @@ class DnsSettings(Section):
     manage_zone: Boolean = True
     """Whether zone-wide Cloudflare settings are managed. If `false`, they are left unchanged, and
     `ssl` must match the zone's current mode."""
-    client_limit: Integer | None = Field(default=None, ge=0, le=10_000, examples=["100"])
-    """Maximum number of requests to `/api/` from one IP address in ten seconds. Cloudflare responds
-    to further requests with 429. `0` disables the limit."""
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
     """Email addresses that Cloudflare Access admits to `adminHosts`. If the list is empty, those
     hosts are public."""
     admin_hosts: tuple[HostAndPath, ...] = ()
     """Hosts that Cloudflare Access protects, in the same format as a service's `hosts`."""
-
-    @field_validator("client_limit")
-    @classmethod
-    def _only_in_a_managed_zone(cls, limit: int | None, earlier: ValidationInfo) -> int | None:
-        if limit and earlier.data.get("manage_zone") is False:
-            cause = "applies to the whole zone, but manageZone is false"
-            refuse(((), f"{cause}. Only the zone's own rules can stop a flood of requests", "0"))
-        return limit
 
     @field_validator("admin_hosts")
     @classmethod

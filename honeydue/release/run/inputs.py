@@ -14,6 +14,7 @@ import yaml
 from honeydue import suggest
 from honeydue.clients.pulumi.internals import all_config
 from honeydue.clients.pulumi.state import State
+from honeydue.cloudflare import client_limit
 from honeydue.config import operation, overrides, stacks
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
@@ -54,9 +55,11 @@ def read_inputs(export: Future[State]) -> Inputs:
     overrides.refuse_for_a_real_stack(stack)
     wanted = operation.current()
     previous = export.result()
+    file = parsing.decoded(all_config())
+    client_limit.require_removed(previous.resources, file)
     history = _read_history(previous)
     if isinstance(wanted, Restore):
-        plan = restore.plan(stack, history, wanted, parsing.decoded(all_config()))
+        plan = restore.plan(stack, history, wanted, file)
     else:
         plan = Plan(history, load_settings(), wanted)
     return Inputs(

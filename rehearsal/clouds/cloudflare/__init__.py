@@ -44,5 +44,5 @@ class FakeCloudflare:
 
 
 def _empty() -> State:
-    kinds = ("zones", "settings", "records", "certificates", "authorities", "rulesets")
-    return {kind: {} for kind in (*kinds, "access_apps")}
+    kinds = ("zones", "settings", "records", "certificates", "authorities", "access_apps")
+    return {kind: {} for kind in kinds}

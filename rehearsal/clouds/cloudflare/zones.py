@@ -79,8 +79,6 @@ def register_get_and_delete(
     def delete(call: Call) -> Reply:
         find(call)
         del call.state[kind][call.matched["id"]]
-        if kind == "rulesets":
-            return Reply()
         return success({"id": call.matched["id"]}, 202 if kind == "access_apps" else 200)
 
     return find

@@ -220,10 +220,6 @@ def test_cloudflare_lookups_find_what_an_interrupted_run_created(
 
     assert zone.missing_permissions() == []
     assert zone.setting("ssl") == cloud.app.store.snapshot()["settings"][zone_id]["ssl"]["value"]
-    assert zone.ruleset("http_ratelimit") is None
-    id_ = create(f"/zones/{zone_id}/rulesets", name="ours", kind="zone", phase="http_ratelimit")
-    ruleset = filled(zone.ruleset("http_ratelimit"))
-    assert (ruleset.id, bool(ruleset.rules)) == (id_, False)
     id_ = create(f"/zones/{zone_id}/access/apps", domain=f"admin.{host}", type="self_hosted")
     assert zone.access_application_id(f"admin.{host}") == id_
     assert zone.access_application_id(host) is None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pulumi
@@ -22,7 +21,6 @@ from tests.support import recording, sample
 DNS, HOSTS = sample.settings().dns, sample.settings().hosts
 PANEL = "admin.myhoneydue.com"
 ZONE = check_zone.ZoneAccess("token", "zone")
-rate_limit_problem = partial(check_zone.rate_limit_problem, ZONE, "prod", "honeydue")
 access_problem = partial(check_zone.access_problem, ZONE, "prod")
 
 
@@ -92,27 +90,20 @@ def zone_has(monkeypatch: pytest.MonkeyPatch, response: Any) -> None:
             raise response
         return response
 
-    monkeypatch.setattr(Cloudflare, "ruleset", get)
     monkeypatch.setattr(Cloudflare, "access_application_id", get)
 
 
-def test_zone_check_lists_missing_permissions_and_keeps_unmanaged_rules(
+def test_zone_check_lists_missing_permissions(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, None)
-    assert rate_limit_problem() == access_problem(PANEL) == ""
+    assert access_problem(PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
-    assert "give the token more" in str(rate_limit_problem())
     assert "give the token more" in str(access_problem(PANEL))
-    for theirs in ("default", "honeydue-staging"):
-        zone_has(monkeypatch, SimpleNamespace(name=theirs, rules=["theirs"]))
-        assert "the zone's own rate limiting rules" in str(rate_limit_problem())
 
 
 def test_leftover_zone_rules_do_not_block_repair(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    zone_has(monkeypatch, SimpleNamespace(name="honeydue", rules=["ours"]))
-    assert rate_limit_problem() == check_zone.LEFTOVER
     zone_has(monkeypatch, "application-id")
     assert access_problem(PANEL) == check_zone.LEFTOVER

@@ -45,7 +45,7 @@ def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **opt
 
 
 def test_a_deploy_leaves_the_same_history_as_pulumi_up(stack: FakeStack, capsys: Output) -> None:
-    edits = {"environment.EMAIL_PORT": "2525", "dns.clientLimit": 5}
+    edits = {"environment.EMAIL_PORT": "2525", "dns.ssl": "full"}
     before = stack.fake.production
     stack.release("bbbbbbb", edits)
     assert stack.fake.production == before.run(

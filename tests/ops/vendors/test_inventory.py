@@ -40,21 +40,6 @@ def test_a_record_is_ours_only_with_its_host_its_type_and_our_comment(prod: Fake
     assert manual.missing
 
 
-def test_somebody_elses_rules_are_not_ours(prod: FakeProduction) -> None:
-    limit = {"characteristics": ["cf.colo.id", "ip.src"], "period": 10, "mitigation_timeout": 10}
-    rule = {
-        "action": "block",
-        "expression": 'http.request.uri.path eq "/"',
-        "ratelimit": limit | {"requests_per_period": 9},
-    }
-    ruleset = {"name": "theirs", "kind": "zone", "phase": "http_ratelimit"}
-    prod.clouds.request("POST", f"{ZONE}/rulesets", **ruleset, rules=[rule])
-    type_ = "cloudflare:index/ruleset:Ruleset"
-
-    assert find(prod, type_, **ruleset)
-    assert find(prod, type_, **ruleset | {"name": "ours"}) is None
-
-
 def test_a_certificate_for_another_key_is_not_ours(prod: FakeProduction) -> None:
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, HOST)])
     theirs, ours = (

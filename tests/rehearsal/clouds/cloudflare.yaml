@@ -35,18 +35,6 @@ operations:
     200: success errors messages result=certificate
   DELETE /certificates/{id}:
     200: success errors messages result=deleted
-  POST /zones/{id}/rulesets:
-    sent: dry_run? description? kind? name? phase? rules?=rules_2
-    200: success errors messages result=ruleset
-  GET /zones/{id}/rulesets/{id}:
-    200: success errors messages result=ruleset
-  GET /zones/{id}/rulesets/phases/http_ratelimit/entrypoint:
-    200: success errors messages result=ruleset
-  PUT /zones/{id}/rulesets/{id}:
-    sent: dry_run? description? kind? name? phase? rules?=rules_2
-    200: success errors messages result=ruleset
-  DELETE /zones/{id}/rulesets/{id}:
-    204: ""
   POST /zones/{id}/access/apps:
     sent: domain type allow_authenticate_via_warp? allow_iframe? allowed_idps? app_launcher_visible?
       auto_redirect_to_identity? cors_headers? custom_deny_message? custom_deny_url? custom_non_identity_deny_url?
@@ -70,10 +58,6 @@ operations:
   DELETE /zones/{id}/access/apps/{id}:
     202: success errors messages result=deleted
 shapes:
-  rules: last_updated version id? action? action_parameters? categories? description? enabled?
-    exposed_credential_check? expression? logging? ratelimit? ref?
-  rules_2: id? action? action_parameters? description? enabled? exposed_credential_check? expression? logging?
-    ratelimit? ref?
   deleted: id?
   zone: id account activated_on? created_on development_mode meta modified_on name name_servers original_dnshost?
     original_name_servers? original_registrar? owner plan cname_suffix? paused? permissions? status? tenant?
@@ -86,7 +70,6 @@ shapes:
   batch: deletes? patches?=record posts? puts?
   new_certificate: csr hostnames request_type requested_validity id? certificate? expires_on?
   certificate: hostnames request_type id? certificate? expires_on?
-  ruleset: id kind last_updated name phase rules=rules version description?
   application: domain type id? allow_authenticate_via_warp? allow_iframe? allowed_idps? app_launcher_visible? aud?
     auto_redirect_to_identity? cors_headers? custom_deny_message? custom_deny_url? custom_non_identity_deny_url?
     custom_pages? destinations? eager_redirect_cookie_setting? enable_binding_cookie? http_only_cookie_attribute?

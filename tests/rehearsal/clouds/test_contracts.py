@@ -41,7 +41,6 @@ def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> No
         cloudflare.rename([(cloudflare.records()[0], f"waiting.{min(cloudflare.zones())}")])
 
         stack.settings.set("honeydue:dns.adminEmails", ["you@honeydue.test"])
-        stack.settings.set("honeydue:dns.clientLimit", 50)
         stack.settings.set("honeydue:operator.sshCidrs", [])
         stack.settings.set("honeydue:protect", "false")
         for command in (("up", "--refresh"), ("destroy",)):

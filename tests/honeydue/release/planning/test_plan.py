@@ -35,7 +35,7 @@ INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
     *("alerts", "dns.manageZone"),
     *("protect", "move", "operator", "cluster", "k3s", "database.backups", "verifySeconds"),
-    *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
+    *("dns.zoneId", "dns.zone", "dns.ssl", "dns.adminEmails"),
 }
 DERIVED: Final = {"images"}
 
@@ -84,7 +84,7 @@ def test_repeated_rollbacks_skip_releases_that_were_rolled_back() -> None:
     assert production.plan_rollback("badbad0123").release.commit == "badbad0"
 
 
-@pytest.mark.parametrize("edit", [{"release": "badbad0"}, {"dns.clientLimit": 5}])
+@pytest.mark.parametrize("edit", [{"release": "badbad0"}, {"dns.ssl": "full"}])
 def test_after_a_failed_run_a_rollback_applies_the_deployed_release(edit: dict[str, Any]) -> None:
     production = after({"release": "bbbbbbb"}, {})
     plan = production.plan(edited(FIRST, edit))
@@ -116,7 +116,7 @@ def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
 def test_failures_rollbacks_and_infrastructure_changes_evict_no_rollback_target() -> None:
     production = after({"release": "bbbbbbb"}, {})
     for n in range(1, KEPT + 2):
-        production = production.run(production.plan(edited(FIRST, {"dns.clientLimit": n})))
+        production = production.run(production.plan(edited(FIRST, {"verifySeconds": n})))
         bad = production.plan(edited(FIRST, {"release": f"c{n:06}"}))
         production = production.run(bad, "fails")
         production = production.run(production.plan_rollback())
@@ -126,7 +126,7 @@ def test_failures_rollbacks_and_infrastructure_changes_evict_no_rollback_target(
 
 
 def test_revision_statuses_after_a_series_of_failures_and_rollbacks() -> None:
-    production = after({}, {"release": "bbbbbbb"}, {"release": "bbbbbbb", "dns.clientLimit": 5})
+    production = after({}, {"release": "bbbbbbb"}, {"release": "bbbbbbb", "dns.ssl": "full"})
     production = production.run(production.plan_rollback())
     production = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})), "is killed")
     assert production.history.revisions[-1].status == "pending"
@@ -150,7 +150,7 @@ def test_revision_statuses_after_a_series_of_failures_and_rollbacks() -> None:
     ("edits", "migrates", "backs_up"),
     [
         ({"services.api.replicas": 4}, False, False),
-        ({"dns.clientLimit": 5}, False, False),
+        ({"dns.ssl": "full"}, False, False),
         ({"environment.EMAIL_PORT": "2525"}, False, False),
         ({"environment.POSTGRES_DB": "restored"}, True, True),
         ({"services.api.preDeploy": ["migrate", "up"]}, True, True),
@@ -354,7 +354,7 @@ def test_a_retry_is_compared_with_the_deployed_release_too() -> None:
 
 def test_a_rerun_resumes_a_first_deploy_and_an_infrastructure_change() -> None:
     assert Production().run(Production().plan(FIRST), "fails").history.unfinished
-    config = edited(FIRST, {"dns.clientLimit": 5})
+    config = edited(FIRST, {"dns.ssl": "full"})
     assert after({}).run(after({}).plan(config), "is killed").plan(config).has_revision
     assert len(after({}).plan(config).targeted(TIME).revisions) == 2
 
@@ -395,7 +395,7 @@ def test_the_program_warns_of_a_danger_unless_ops_prints_it(
 
 
 @pytest.mark.parametrize(
-    ("edit", "count"), [({"operator.sshCidrs": []}, 0), ({"dns.clientLimit": 5}, 1)]
+    ("edit", "count"), [({"operator.sshCidrs": []}, 0), ({"dns.ssl": "full"}, 1)]
 )
 def test_a_rollback_announces_that_it_reverts_a_targeted_change(
     edit: dict[str, Any], count: int
