@@ -6,6 +6,7 @@
       the bootstrap node?  create the cluster, unless a peer with etcd data is starting
       else                 wait
     → etcd → API server → Node object → controllers, kubelet
+      removed from etcd?   exit, discard the etcd data, and join again under a new name
 
 Each step is a line on the node's console, `console.log` in its folder.
 """
@@ -13,6 +14,8 @@ Each step is a line on the node's console, `console.log` in its folder.
 from __future__ import annotations
 
 import contextlib
+import secrets
+import shutil
 import ssl
 import threading
 import time
@@ -22,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from rehearsal.clouds.machines import Machine
-from rehearsal.cluster import boot, commands, helm, objects
+from rehearsal.cluster import boot, commands, helm, lease, objects
 from rehearsal.cluster.boot import AgentConfig, BootError, Disk, ServerConfig
 from rehearsal.cluster.certificates import Pair, issue
 from rehearsal.cluster.clients import Api, Etcd, Refused, Unreachable, tls_context
@@ -34,11 +37,18 @@ from rehearsal.kubelet.pod import NodeFacts
 
 POLL: Final = 0.25  # polling interval in seconds
 HOUSEKEEPING: Final = 3.0  # seconds between the rounds of the simulated controllers
+REJOIN_SECONDS: Final = 7.0  # from K3s's exit until node.sh joins again
+MEMBER_FILE: Final = f"{ETCD_DATA}-name"
+MEMBER_ANNOTATION: Final = "etcd.k3s.cattle.io/node-name"
 CRITICAL: Final = ("cluster_cidr", "disable", "password", "secrets_encryption", "service_cidr")
 """The settings we use that K3s requires to match on all servers (docs.k3s.io/cli/server)."""
 
 
 class PoweredOff(Exception):  # noqa: N818 - control flow, not an error
+    pass
+
+
+class RemovedFromEtcd(Exception):  # noqa: N818 - control flow, not an error
     pass
 
 
@@ -187,7 +197,17 @@ class K3sNode:
         while self.machine.private_ipv4 is None:
             self.say("waiting for a private address")
             self._pause()
-        self._start_k3s()
+        while True:
+            try:
+                self._start_k3s()
+                return
+            except RemovedFromEtcd:
+                self._logged.clear()
+                self.say("this member was removed from etcd: K3s exits, and will join again")
+                self._stop_processes()
+                self._pause(REJOIN_SECONDS)
+                shutil.rmtree(self.disk.path(ETCD_DATA))
+                self.disk.path(MEMBER_FILE).unlink()
 
     def _start_k3s(self) -> None:
         self.config = config = boot.k3s_config(ServerConfig, self.disk, self.machine)
@@ -265,8 +285,7 @@ class K3sNode:
 
         Raises Unreachable or Refused if a peer goes down meanwhile.
         """
-        # K3s names its members <node>-<8 hex digits>, too.
-        member = f"{self._k3s.node_name}-{self.machine.id:08x}"
+        member = self._member_name()
         cluster = {member: self._layout.peer_url()}
         if self.has_etcd_data():
             self.say("etcd data on disk: resuming")
@@ -322,6 +341,17 @@ class K3sNode:
 
     # --- etcd ---
 
+    def _member_name(self) -> str:
+        """Return <node>-<8 hex digits>. As in K3s, it lasts as long as the etcd data."""
+        if not self.disk.path(MEMBER_FILE).exists():
+            self.disk.write(MEMBER_FILE, f"{self._k3s.node_name}-{secrets.token_hex(4)}".encode())
+        return self.disk.path(MEMBER_FILE).read_text()
+
+    def _exit_if_removed(self) -> None:
+        etcd = self._processes[0]
+        if etcd.has_exited_with("permanently removed"):
+            raise RemovedFromEtcd
+
     def _become_learner(self, peer: K3sNode) -> dict[str, str]:
         """Join etcd as a learner, and return the other members' peer URLs by name.
 
@@ -347,8 +377,7 @@ class K3sNode:
         command = commands.etcd(self._layout, member, cluster, joins)
         process = self._run("etcd", command)
         while (role := self.etcd().role()) != "voter":
-            if "permanently removed" in process.reason():
-                raise BootError("etcd: this member was removed from the cluster while it was off")
+            self._exit_if_removed()
             self.say(process.reason() or "waiting for etcd to become a voter and reach quorum")
             if role == "learner":
                 self._request_promotion()
@@ -389,7 +418,10 @@ class K3sNode:
             objects.install_packaged(api)
         elif not agent:
             objects.reapply_packaged(api)
-        api.create("/api/v1/nodes", objects.node(config, agent=agent))
+        node = objects.node(config, agent=agent)
+        if not agent:
+            node["metadata"]["annotations"] = {MEMBER_ANNOTATION: self._member_name()}
+        api.create("/api/v1/nodes", node)
         version = self.k3s_version()
         status = objects.node_status(self.machine, config, version, agent=agent)
         api.patch(f"/api/v1/nodes/{config.node_name}/status", {"status": status})
@@ -409,16 +441,17 @@ class K3sNode:
     def _run_controllers(self) -> None:
         """Simulate K3s's built-in controllers until the node is powered off.
 
-        Every control plane node removes the etcd members of other Nodes that were deleted. The
-        running control plane node with the lowest server ID also acts as the Helm controller and
-        writes the user's kubeconfig. Real K3s runs one instance of each controller per cluster,
-        with failover.
+        The holder of the lease removes the etcd members of deleted Nodes. The running control
+        plane node with the lowest server ID acts as the Helm controller, and writes the user's
+        kubeconfig.
         """
         api = self.api()
         assert api
         while True:
+            self._exit_if_removed()
             with contextlib.suppress(Unreachable, Refused):
-                self._drop_departed_members()
+                if lease.acquire(api, self.machine.name):
+                    self._drop_departed_members()
                 if not any(n.runs() and n.machine.id < self.machine.id for n in self._managers()):
                     self._around.publish(self, commands.kubeconfig(self._layout, "client-admin"))
                     helm.reconcile(api)
@@ -428,17 +461,24 @@ class K3sNode:
         return [node for node in self._around.neighbours(self) if node.layout]
 
     def _drop_departed_members(self) -> None:
-        """Remove each deleted Node's etcd member, then clear the Node's finalizer."""
+        """Remove each deleted Node's etcd member, then clear the Node's finalizer.
+
+        As in K3s (pkg/etcd/member_controller.go), that is only the member in the Node's annotation,
+        and may be this node's own. It is then unable to clear the finalizer.
+        """
         api, etcd = self.api(), self.etcd()
         assert api
         for node in (api.get("/api/v1/nodes") or {"items": []})["items"]:
-            name = node["metadata"]["name"]
-            if name != self.machine.name and "deletionTimestamp" in node["metadata"]:
-                for member in etcd.members():
-                    if _is_of(name, member):
-                        self.say(f"the Node {name} was deleted: removing its etcd member")
-                        etcd.call("POST", "/v3/cluster/member/remove", {"ID": member["ID"]})
-                api.patch(f"/api/v1/nodes/{name}", {"metadata": {"finalizers": None}})
+            about, name = node["metadata"], node["metadata"]["name"]
+            if "deletionTimestamp" not in about:
+                continue
+            for member in etcd.members():
+                if member.get("name", "") == about.get("annotations", {}).get(MEMBER_ANNOTATION):
+                    self.say(f"the Node {name} was deleted: removing its etcd member")
+                    etcd.call("POST", "/v3/cluster/member/remove", {"ID": member["ID"]})
+                    if name == self.machine.name:
+                        raise RemovedFromEtcd
+            api.patch(f"/api/v1/nodes/{name}", {"metadata": {"finalizers": None}})
 
     # --- processes ---
 

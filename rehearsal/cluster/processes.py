@@ -40,6 +40,7 @@ class Supervised:
         self.name = name
         self._command = command
         self._log = log
+        self._log_start = log.stat().st_size if log.exists() else 0
         self._folder = folder or log.parent
         self._environment = environment
         self._on_restart = on_restart
@@ -63,6 +64,10 @@ class Supervised:
     def reason(self) -> str:
         """Return the last exit status and log line, or "" if the process has never exited."""
         return self._ended
+
+    def has_exited_with(self, message: str) -> bool:
+        """Return whether the process has logged this message, and has exited at least once."""
+        return bool(self._ended) and message.encode() in self._log.read_bytes()[self._log_start :]
 
     def wait_until(self, ready: Callable[[], bool]) -> Self:
         """Wait until `ready()` is true.

@@ -18,6 +18,10 @@ import pytest
 import yaml
 
 from rehearsal import images
+from rehearsal.cluster import boot, lease
+from rehearsal.cluster.certificates import Pair
+from rehearsal.cluster.clients import Etcd, tls_context
+from rehearsal.cluster.commands import ETCD_PORT
 from rehearsal.database import Postgres
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.tools.binaries import traefik_drops_queries
@@ -167,17 +171,31 @@ def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: 
     user.soon(lambda: not runs(operator))
 
 
-def test_replacing_the_node_of_redis_loses_no_request_and_no_key(
+def test_replacing_the_node_of_redis_and_of_k3s_lease_loses_no_request_and_no_key(
     operator: Operator, user: User
 ) -> None:
     before, node = operator.servers(), node_of(operator, "redis")
     operator.must(*REDIS_CLI, "SET", "session", "somebody")
+    holder = json.dumps({"spec": {"holderIdentity": node}})
+    operator.must("kubectl", "-n", "kube-system", "patch", "lease", lease.NAME, "--patch", holder)
     with user.requesting_continuously() as responses:
         output_of(operator, *OPS, "nodes", "replace", node, "--yes")
     assert [response for response in responses if response[1] != 200] == []
     assert operator.must(*REDIS_CLI, "GET", "session") == "somebody\n"
     assert operator.new_since(before) == set()
-    assert operator.ready_nodes() == NODES
+    assert operator.ready_nodes() == etcd_members(operator) == NODES
+
+
+def etcd_members(operator: Operator) -> list[str]:
+    """Return the node of each member, as etcd itself lists them."""
+    server = operator.servers()["honeydue-1"]
+    disk = boot.Disk(Home(operator.home).nodes / str(server["id"]) / "disk")
+    keys = disk.path(f"{boot.TLS}/etcd")
+    ca = Pair(keys / "server-ca.crt", keys / "server-ca.key")
+    client = Pair(keys / "client.crt", keys / "client.key")
+    address = operator.output("nodes")["honeydue-1"].split()[0]
+    members = Etcd(address, ETCD_PORT, tls_context(ca, client)).members()
+    return sorted(member.get("name", "").rpartition("-")[0] for member in members)
 
 
 def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_down(
