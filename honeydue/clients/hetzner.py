@@ -11,13 +11,14 @@ import os
 import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
 from threading import Thread
 from typing import Any, Final, Literal, TypeVar
 
 import hcloud
 import requests
-from hcloud.actions import Action, ActionException, BoundAction
+from hcloud.actions import Action, ActionException, ActionFailedException, BoundAction
 from hcloud.firewalls import Firewall, FirewallRule
 from hcloud.networks import Network
 from hcloud.placement_groups import PlacementGroup
@@ -100,10 +101,21 @@ class Hetzner:
         request = partial(self._sdk.placement_groups.get_by_name, name)
         return self._read(f"get placement group {name}", request)
 
-    def recent_actions(self, server: Server) -> list[Action]:
+    def recent_actions(self, server: Server) -> list[BoundAction]:
         """Return the first page of the server's actions, newest first."""
         request = partial(self._sdk.servers.get_actions_list, server, sort=["id:desc"])
         return list(self._read(f"list the actions of {server.name}", request).actions)
+
+    def succeeds(self, action: BoundAction) -> bool:
+        """Wait for an action to finish, and return whether it has succeeded."""
+
+        def wait() -> None:
+            with suppress(ActionFailedException):
+                action.wait_until_finished()
+
+        if action.status == Action.STATUS_RUNNING:
+            self._call(f"finish `{action.command}`", wait, _can_retry_read)
+        return action.status == Action.STATUS_SUCCESS
 
     def pricing(self) -> Mapping[str, Any]:
         """Return the price list as JSON. The SDK has no typed call for it."""

@@ -1,9 +1,9 @@
-"""Takes a node out of the cluster before Pulumi deletes its server.
+"""Takes a node out of the cluster, before its server is deleted or reinstalled.
 
 When a node is removed from the stack config:
 
-    its DNS records are deleted → its pods start on other nodes → it leaves etcd
-    → its server and its addresses lose their protection, and are deleted
+    its DNS records are deleted → its pods start on other nodes → it is powered off
+    → it leaves etcd → its server and its addresses lose their protection, and are deleted
 
 Pulumi deletes the records first because they depend on the server. A `before_delete` hook on the
 server performs the steps in between.
@@ -15,13 +15,49 @@ import asyncio
 from collections.abc import Mapping
 
 import pulumi
+from hcloud.servers import Server
 
 from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
-from honeydue.errors import NodeError
+from honeydue.errors import NodeError, OpsError
+from honeydue.local.waiting import Report, no_report
+
+
+class UnfinishedRemovalError(NodeError):
+    """A node may be powered off or out of etcd, so its removal must be resumed, not undone."""
+
+
+def remove_node(cluster: Cluster, hetzner: Hetzner, name: str, report: Report = no_report) -> None:
+    """Drain a node, power its server off, and remove it from Kubernetes and etcd.
+
+    A removed manager that still runs would rejoin as a new member. It leaves etcd first only if the
+    others need its vote for that, as with two managers.
+
+    Calling this again resumes it. Raises OpsError, and after the drain UnfinishedRemovalError.
+    """
+    server = hetzner.server(name)
+    cluster.require_quorum_without(name, report, leaves=True)
+    if is_in_service(cluster.nodes().get(name), server):
+        cluster.drain(name, report)
+        cluster.require_quorum_without(name, report, leaves=True)  # Another may have failed since.
+    needs_its_vote = quorum_problem(cluster.nodes(), name, leaves=False)
+    try:
+        if server and server.status != Server.STATUS_OFF:
+            if needs_its_vote:
+                cluster.leave_etcd(name, report)
+            hetzner.power(server, "poweroff")
+        cluster.remove(name, report)
+    except OpsError as error:
+        raise UnfinishedRemovalError(error.what, error.fix) from None
+
+
+def is_in_service(node: Node | None, server: Server | None) -> bool:
+    """Return True if a node runs pods. It stays Ready for up to a minute after it has stopped."""
+    is_off = server and server.status in (Server.STATUS_STOPPING, Server.STATUS_OFF)
+    return bool(node and node.ready and not node.leaving and not is_off)
 
 
 class NodeRemoval:
@@ -87,14 +123,8 @@ class NodeRemoval:
         def say(line: str) -> None:
             pulumi.log.info(f"removing {name}: {line}", ephemeral=True)
 
-        cluster.require_quorum_without(name, say, leaves=True)
-        if name in (nodes := cluster.nodes()):
-            if nodes[name].ready:
-                cluster.drain(name, say)
-            cluster.remove(name, say)
+        remove_node(cluster, self._hetzner, name, say)
         if server := self._hetzner.server(name):
-            # Do this immediately: K3s restarts after five seconds and would rejoin as a new member.
-            self._hetzner.power(server, "poweroff")
             self._hetzner.protect(server, on=False)
         for family in ("ipv4", "ipv6"):
             if address := self._hetzner.primary_ip(f"{name}-{family}"):

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -20,6 +20,7 @@ from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health.nodes import UPGRADED_AT
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
+from honeydue.hetzner.leave_cluster import UnfinishedRemovalError, is_in_service, remove_node
 from honeydue.k3s.releases import numbers
 from honeydue.local.waiting import wait_until, waiting_for
 from ops.cluster.maintenance import delete_plan
@@ -52,7 +53,7 @@ class Maintenance:
 
     def reboot(self, name: str, boot_id: str) -> None:
         if not self._is_requested("reboot", name):
-            self._take_out_of_service(name, permanently=False)
+            self._drain(name)
             with phase("rebooting the server"):
                 # A hung system ignores a soft reboot.
                 is_ready = self.cluster.nodes()[name].ready
@@ -72,37 +73,47 @@ class Maintenance:
                     f"{K3S} was changed during node maintenance, and must be set back to resume",
                     suggest.pulumi(f"config set {K3S} {self.k3s}"),
                 )
-            self._take_out_of_service(name, permanently=True)
-            with phase("leaving etcd and reinstalling the server"):
+            with self._out_of_dns(name, leaves=True), phase("draining and removing the node"):
+                remove_node(self.cluster, self._hetzner, name)
+            with phase("reinstalling the server"):
                 server = self._server(name)
                 self._hetzner.protect(server, on=False)
-                self.cluster.remove(name)
                 self._hetzner.reinstall(server, NODE_IMAGE, new)
+        elif (server := self._server(name)).status == Server.STATUS_OFF:
+            self._hetzner.power(server, "poweron")  # It was erased, but not started.
         self._return_to_service(name, boot_id)
 
     def renew(self, name: str, _boot_id: str) -> None:
         """Update Traefik: drain the node, then delete its Traefik pod so that it is recreated."""
-        self._take_out_of_service(name, permanently=False)
+        self._drain(name)
         self._return_to_service(name, "")
 
-    def _take_out_of_service(self, name: str, *, permanently: bool) -> None:
-        """Remove the node from DNS and drain it. On failure, put it back into service."""
-        node = self.cluster.nodes().get(name)
-        try:
-            with phase("checking etcd quorum without this node"):
-                self.cluster.require_quorum_without(name, leaves=permanently)
-            with phase("removing the node from DNS"):
-                self._route_traffic(name, serves=False)
-                self._stack.changes.append(name)
-            if node and node.ready:
+    def _drain(self, name: str) -> None:
+        """Remove a node from DNS and drain it. It stays a member of the cluster."""
+        with self._out_of_dns(name, leaves=False) as has_pods:
+            if has_pods:
                 with phase("draining the node"):
                     self.cluster.drain(name)
                     # Another manager may have failed during the drain.
-                    self.cluster.require_quorum_without(name, leaves=permanently)
+                    self.cluster.require_quorum_without(name, leaves=False)
+
+    @contextmanager
+    def _out_of_dns(self, name: str, *, leaves: bool) -> Iterator[bool]:
+        """Remove the node from DNS, and yield whether it was in service. A failure undoes this."""
+        was_in_service = is_in_service(self.cluster.nodes().get(name), self._server(name))
+        try:
+            with phase("checking etcd quorum without this node"):
+                self.cluster.require_quorum_without(name, leaves=leaves)
+            with phase("removing the node from DNS"):
+                self._route_traffic(name, serves=False)
+                self._stack.changes.append(name)
+            yield was_in_service
+        except UnfinishedRemovalError:
+            raise
         except OpsError:
             with suppress(OpsError):
                 delete_plan(self.cluster)
-                if node and node.ready:
+                if was_in_service:
                     self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
                     self._route_traffic(name, serves=True)
             raise
@@ -146,7 +157,7 @@ class Maintenance:
         return server
 
     def _is_requested(self, work: str, name: str) -> bool:
-        """Return whether Hetzner was already asked to reboot or rebuild the server `name`.
+        """Return whether Hetzner has already rebooted or rebuilt the server, or is doing so.
 
         Only actions since the start of the current maintenance count.
 
@@ -155,8 +166,8 @@ class Maintenance:
         since = max(self.began, datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS))
         return any(
             action.command in ACTIONS[work]
-            and action.status != "error"
             and filled(action.started) >= since
+            and self._hetzner.succeeds(action)
             for action in self._hetzner.recent_actions(self._server(name))
         )
 

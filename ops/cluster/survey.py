@@ -11,6 +11,7 @@ from honeydue import health, suggest
 from honeydue.clients.cloudflare import Record, is_parked, node_of_record
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.kubernetes.cluster import Node
+from honeydue.config.changes import value
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
@@ -53,6 +54,18 @@ class Survey:
             off=self.losses.off,
             unreachable=self.unreachable,
         )
+
+    @property
+    def removed(self) -> list[str]:
+        """The servers that are off, and no longer members. They must not start from their disks."""
+        if self.cluster_error:
+            return []
+        members = {name for name, node in self.nodes.items() if not node.leaving}
+        return [name for name in self.losses.off if name not in members]
+
+    @property
+    def to_power_on(self) -> list[str]:
+        return [name for name in self.losses.off if name not in self.removed]
 
     @property
     def alive(self) -> list[str]:
@@ -99,12 +112,12 @@ def take_survey(stack: Stack) -> Survey:
 
 def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
     """Report lost servers and unhealthy nodes. Those that still get traffic come first."""
-    yield from losses.findings(stack, survey.losses)
+    yield from losses.findings(stack, replace(survey.losses, off=survey.to_power_on))
     if survey.losses.cluster_lost or survey.losses.keys_missing:
         return
     problems = {name: node.problem for name, node in survey.nodes.items() if node.problem}
     problems |= {name: str(death) for name, death in survey.dead.items()}
-    reported = {*survey.losses.lost, *survey.losses.off, *survey.losses.replaced}
+    reported = {*survey.losses.lost, *survey.to_power_on, *survey.losses.replaced}
     in_dns = set(survey.to_take_out) - reported
     for name in sorted(in_dns):
         cause = "Cloudflare still sends users to it"
@@ -119,10 +132,10 @@ def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
     blocks_a_rebuild = survey.cluster_error and not (survey.to_take_out or survey.losses.off)
     kind = Kind.ACCESS if blocks_a_rebuild else Kind.NODE
     for name in sorted(problems.keys() - reported - in_dns):
-        yield Finding(name, "unhealthy", problems[name], *_remedy(survey, name), kind=kind)
+        yield Finding(name, "unhealthy", problems[name], *_remedy(stack, survey, name), kind=kind)
 
 
-def _remedy(survey: Survey, name: str) -> tuple[str, str]:
+def _remedy(stack: Stack, survey: Survey, name: str) -> tuple[str, str]:
     """Return the cause and the fix for an unhealthy node that no change of DNS would help."""
     if survey.cloudflare_error and survey.alive:
         cause = f"it may still get traffic: {survey.cloudflare_error.what}"
@@ -134,5 +147,10 @@ def _remedy(survey: Survey, name: str) -> tuple[str, str]:
         fix = f"restart its server at {CONSOLE}. If that does not help, delete it there, then: "
         return cause, fix + suggest.ops("rebuild")
     cause = "its server is running, but the node is not working"
+    if name in survey.removed:
+        cause = "it has left the cluster, so do not power it on"
+        listed = stack.settings.get("honeydue:cluster.nodes")
+        if listed and name not in [value(node, "name") for node in listed]:
+            return cause, f"to finish deleting it: {suggest.ops('repair --allow-danger')}"
     command = survey.maintenance.command if survey.maintenance else f"replace {name}"
     return cause, suggest.ops(f"nodes {command}")

@@ -13,7 +13,7 @@ The plan is stored in the cluster, so an interrupted command can be resumed from
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Annotated, Final
 
 import typer
@@ -143,12 +143,14 @@ def replace(
     """Reinstall a node on the same server, keeping its IP addresses."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
-        return {_require_node(nodes, name): "rebuild"}
+        # A server may have no Node, because it never joined or its removal was interrupted.
+        names = sorted({*nodes, *Losses.of(stack).servers})
+        return {_require_node(names, name): "rebuild"}
 
     return run(stack, f"replace {name}", choose, yes=yes, break_lock=break_lock)
 
 
-def _require_node(nodes: Mapping[str, Node], name: str) -> str:
+def _require_node(nodes: Collection[str], name: str) -> str:
     if name not in nodes:
         raise OpsError(f"there is no node {name}", f"choose one of {', '.join(nodes)}")
     return name
@@ -183,7 +185,8 @@ def run(
         else:
             nodes = maintenance.cluster.nodes()
             chosen = choose(maintenance, nodes)
-            steps = {name: f"{work} {nodes[name].boot_id}" for name, work in chosen.items()}
+            boot_ids = {name: node.boot_id for name, node in nodes.items()}
+            steps = {name: f"{work} {boot_ids.get(name, '')}" for name, work in chosen.items()}
 
         managers = maintenance.cluster.servers.keys()
         # Managers go first: Kubernetes does not support a kubelet newer than the API server.

@@ -79,8 +79,8 @@ def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
     if scope.to_order and (options.server_type or options.location):
         yield steps.SavePlacement(facts.settings.cluster, list(scope.to_order), options)
     yield steps.PinImages(scope.release, facts.vendors.images, options)
-    if survey.losses.off and not scope.recreates_cluster:
-        yield steps.PowerOn(survey.losses.off)
+    if survey.to_power_on and not scope.recreates_cluster:
+        yield steps.PowerOn(survey.to_power_on)
     yield steps.CompleteState()
     if facts.vendors.images.to_build:
         yield steps.ForgetBuilds(facts.settings)
@@ -102,13 +102,13 @@ def _keep_the_cluster_usable(facts: Facts, options: Options, scope: Scope) -> It
     if scope.recreates_cluster:
         return
     members = [name for name in losses.lost if name in survey.nodes]
-    if not (survey.to_take_out or losses.off):
+    if not (survey.to_take_out or survey.to_power_on):
         return
     yield steps.Lock(None if survey.hetzner_error else losses, options.break_lock)
     if survey.to_take_out:
         yield steps.RecordDns(survey.to_take_out)
-    if losses.off:
-        yield steps.PowerOn(losses.off)
+    if survey.to_power_on:
+        yield steps.PowerOn(survey.to_power_on)
     if members:
         yield steps.RemoveNodes(members)
 

@@ -132,7 +132,7 @@ def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
         yield _obstacle(Subject.CLUSTER, survey.cluster_error.what, fix)
     elif survey.maintenance:
         is_resuming = losses.replaced or facts.release.history.interrupted_rebuild
-        if not (losses.lost or losses.off or is_resuming):
+        if not (losses.lost or survey.to_power_on or is_resuming):
             yield Check(Subject.CLUSTER, unfinished_error(survey.maintenance), blocks=True)
 
 

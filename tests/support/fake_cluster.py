@@ -214,15 +214,14 @@ class FakeCluster(Cluster):
     def _nodes(self, method: str, name: str, body: Any) -> Response:
         if method == "POST":
             self.listed[body["metadata"]["name"]] = {**body, "status": {}}
-        if method == "DELETE":
-            self.listed.pop(name, None)
+        if method == "DELETE" and self.listed.pop(name, None):
             self.members.pop(name, None)
         if method == "PATCH":
             for section, fields in body.items():
                 self.listed[name][section] = self.listed[name].get(section, {}) | fields
         if name == "nodes":
             return _ok(items=list(self.listed.values()))
-        return _ok() if name in self.listed else Response(404, "{}")
+        return _ok(**self.listed[name]) if name in self.listed else Response(404, "{}")
 
 
 def _ok(**document: Any) -> Response:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache
@@ -51,7 +52,12 @@ from honeydue.local.waiting import Report, no_report, wait_until, waiting_for
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label that marks a node as a manager: a control plane node that runs etcd."""
 JOIN_SECONDS: Final = 60
-"""How long to wait for a node to join or leave etcd."""
+"""How long to wait for a node to join etcd."""
+LEAVE_SECONDS: Final = 180
+"""How long to wait for a node to leave etcd.
+
+The manager that holds K3s's lease removes it. If that was this node, another takes over after 45 s.
+"""
 PROBE_ATTEMPTS: Final = 4
 """The number of consecutive timeouts after which a manager is considered unreachable."""
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
@@ -72,6 +78,7 @@ class Node:
     ready: bool
     problem: str
     cordoned: bool = False
+    leaving: bool = False  # Its Node is being deleted, which cannot be undone.
     k3s: str = ""
     kernel: str = ""
     boot_id: str = ""  # changes on every boot
@@ -124,6 +131,7 @@ def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
         manager=readyz is not None,
         ready=is_true(node, "Ready"),
         cordoned=bool(node.spec and node.spec.unschedulable),
+        leaving=is_terminating(node),
         problem=_problem(node, readyz),
     )
     if not system:
@@ -303,21 +311,47 @@ class Cluster(Kubernetes):
         return [name_of(pod) for pod in remaining]
 
     def remove(self, name: str, report: Report = no_report) -> None:
-        """Delete the Node and wait until K3s has removed its etcd member.
+        """Remove a node whose server is off or gone from Kubernetes and etcd. Raises NodeError."""
+        what = f"{name} has not left the cluster"
+        _wait(what, lambda: self._request_removal(name), LEAVE_SECONDS, report)
 
-        K3s keeps the Node until then (k3s-io/k3s, pkg/etcd/member_controller.go).
+    def leave_etcd(self, name: str, report: Report = no_report) -> None:
+        """Begin to remove a running manager, and return once etcd works without it.
+
+        Its K3s will rejoin within seconds, which may be long before its Node is gone.
         """
+
+        def remaining() -> list[str]:
+            problems = self._request_removal(name)
+            with suppress(UnreachableError):
+                if problems and self._runs_without_the_etcd_of(name):
+                    return []
+            return problems
+
+        _wait(f"{name} has not left etcd", remaining, LEAVE_SECONDS, report)
+
+    def _runs_without_the_etcd_of(self, name: str) -> bool:
+        node = self.find(core_v1.Node, name)
+        readyz = self._readiness(node) if node else None
+        # A timeout proves nothing, because it may be this machine's fault.
+        has_stopped = readyz and re.search(r"\[-\]etcd|Connection refused", readyz.text)
+        return bool(has_stopped) and self.try_request("GET", path(core_v1.Node)).ok
+
+    def _request_removal(self, name: str) -> list[str]:
+        """Delete the Node through another manager, and return what is left of the node.
+
+        K3s keeps the Node until it has removed its etcd member (pkg/etcd/member_controller.go).
+        """
+        if self.current_manager == name:
+            self._failover.prefer_another()
         node = path(core_v1.Node, name)
         if self.try_request("GET", node).status == 404 and name in (members := self._members()):
             self.try_request("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
         self.try_request("DELETE", node)
-
-        def remaining() -> list[str]:
-            if self.try_request("GET", node).status == 404:
-                return []
-            return ["its Node still exists"]
-
-        _wait(f"{name} is still a member of etcd", remaining, JOIN_SECONDS, report)
+        response = self.try_request("GET", node)
+        if response.status != 404:
+            return ["its Node still exists" if response.status else response.text]
+        return ["it is still a member of etcd"] if name in self._members() else []
 
     def _members(self) -> dict[str, Any]:
         """Return etcd's members by node name. K3s names a member <node>-<8 hex digits>."""

@@ -264,7 +264,8 @@ def test_only_the_leaving_node_is_drained_powered_off_and_unprotected(
     listed = production.cluster.listed
     production.fake.datacenter.stop.side_effect = lambda _: nodes_at_power_off.extend(listed)
     leave(production, "honeydue-3")
-    assert production.cluster.names(Pod) == set(nodes_at_power_off) == set(NODES[:2])
+    assert production.cluster.names(Pod) == set(listed) == set(NODES[:2])
+    assert "honeydue-3" in nodes_at_power_off, "it would rejoin if it left etcd first"
     servers = production.servers()
     assert [name for name in servers if servers[name] != before[name]] == ["honeydue-3"]
     assert not servers["honeydue-3"]["protection"]["delete"]

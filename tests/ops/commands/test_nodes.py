@@ -51,7 +51,7 @@ class Lab:
         for name in NODES:
             hetzner.request("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
-        hetzner.datacenter.rebuild.side_effect = lambda machine: self.start("is new", machine.name)
+        hetzner.datacenter.start.side_effect = lambda machine: self.start("is new", machine.name)
         self.stack = FakeStack(folder)
         self.stack.settings.set("honeydue:hcloudToken", TOKEN)
         self.stack.settings.set(K3S, str(CARRIED))
@@ -262,6 +262,7 @@ def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
 def test_maintenance_skips_a_node_that_was_removed_from_the_settings(lab: Lab) -> None:
     create_plan(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.request("POST", "/servers", {"name": "honeydue-4", **BASE})
+    lab.events.clear()
     assert upgrade(lab.stack, yes=True)
     assert lab.events == events_of("honeydue-1", "is new")
 
