@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from ipaddress import IPv4Address
 from typing import Final
 
@@ -18,14 +19,16 @@ from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.config.versions import NODE_IMAGE
-from honeydue.errors import NodeError, OpsError
+from honeydue.errors import NodeError, OpsError, UnreachableError
 from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.server_plan import ServerPlan
 from honeydue.k3s.releases import K3s, check_step
-from honeydue.local.waiting import Report, wait_until
+from honeydue.local.waiting import Report, no_report, wait_until
 
-BOOT_SECONDS: Final = 1800
+BOOT_SECONDS: Final = 900
 """How long to wait for a new node to join. It usually takes two to four minutes."""
+REBOOT_SECONDS: Final = 360
+"""How long a new server may show no sign of K3s before it is rebooted."""
 NODE_MONITOR_SECONDS: Final = 90
 """How long to wait for a lost node to become NotReady. Kubernetes takes 40 seconds to notice."""
 TRAEFIK_SECONDS: Final = 120
@@ -176,8 +179,9 @@ async def wait(
     names = [name for name in ids if ids[name] not in plan.joined.values()]
     if not names:
         return ids
+    wait_for = partial(_wait, hetzner, api, agent_key, plan=plan)
     if plan.replaces_lost:  # A rebuild will route traffic to them, whatever their age.
-        await asyncio.to_thread(_wait, api, names, BOOT_SECONDS, agent_key)
+        await asyncio.to_thread(wait_for, names, BOOT_SECONDS)
         return ids
     if not project or all(_is_old(project, name) for name in names):
         return ids
@@ -187,7 +191,7 @@ async def wait(
         left = BOOT_SECONDS - min(new.values())
         # In a resumed first run, older servers could not join before the bootstrap node existed.
         awaited = names if plan.is_creation_unfinished else list(new)
-        await asyncio.to_thread(_wait, api, awaited, left, agent_key)
+        await asyncio.to_thread(wait_for, awaited, left)
     return ids
 
 
@@ -215,7 +219,7 @@ async def reinstall(
     old = ids.keys() & plan.existing.keys()
     await asyncio.to_thread(power_off, hetzner, old, _log_progress)
     await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
-    await asyncio.to_thread(_wait, api, list(ids), BOOT_SECONDS, agent_key)
+    await asyncio.to_thread(_wait, hetzner, api, agent_key, list(ids), BOOT_SECONDS, plan=plan)
     return ids
 
 
@@ -247,20 +251,91 @@ def _age(server: Server) -> float:
     return (datetime.now(UTC) - filled(server.created)).total_seconds()
 
 
-def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> None:
+def wait_for_first_boot(
+    hetzner: Hetzner,
+    api: Cluster,
+    fresh: Collection[str],
+    problems: Callable[[], Sequence[str]],
+    *,
+    seconds: float,
+    is_new_cluster: bool = False,
+    report: Report = no_report,
+) -> Sequence[str]:
+    """Wait like `wait_until`, and reboot each `fresh` server once if K3s does not start on it.
+
+    Those servers were just created or reinstalled. cloud-init crashes if Hetzner attaches their
+    private interface at the wrong moment, and finishes its work at the next boot.
+    """
+    left = wait_until(problems, min(seconds, REBOOT_SECONDS), report)
+    if not left or seconds <= REBOOT_SECONDS:
+        return left
+    try:
+        without_k3s = set(fresh) - api.nodes().keys()
+    except UnreachableError:  # If a running cluster is unreachable, they may be healthy members.
+        without_k3s = set(fresh) if is_new_cluster else set()
+    for name in sorted(without_k3s):
+        report(f"rebooting {name}, because K3s has not started on it")
+        try:
+            if server := hetzner.server(name):
+                hetzner.power(server, "reboot")
+        except OpsError as error:  # It may still join.
+            report(error.what)
+    return wait_until(problems, seconds - REBOOT_SECONDS, report)
+
+
+def advice_after_timeout(reinstall: str) -> str:
+    """Return the fix for a server that has not joined. `reinstall` says how to reinstall it."""
+    return (
+        f"to reinstall and try again: {reinstall}\n"
+        f"       To find the cause first, {WHERE_TO_LOOK}.\n"
+        "       Only if a reinstall fails too, because a new server may be sold out: delete the "
+        f"server in that console, then: {suggest.ops('rebuild')}"
+    )
+
+
+def _wait(
+    hetzner: Hetzner,
+    api: Cluster,
+    agent_key: str,
+    names: Sequence[str],
+    seconds: float,
+    *,
+    plan: ServerPlan,
+) -> None:
     def problems() -> list[str]:
         api.create_bootstrap_token(agent_key)
-        return api.join_problems(new)
+        return api.join_problems(names)
 
     def pods() -> list[str]:
-        return [pod for name in new for pod in api.unready_pods(name)]
+        return [pod for name in names for pod in api.unready_pods(name)]
 
-    if left := wait_until(problems, seconds, _log_progress):
+    left = wait_for_first_boot(
+        hetzner,
+        api,
+        names if plan.is_cluster_discarded else plan.new,
+        problems,
+        seconds=seconds,
+        is_new_cluster=not plan.joined,
+        report=_log_progress,
+    )
+    if left:
         raise NodeError(
-            f"timed out waiting for nodes to join the cluster: {'; '.join(left)}\n"
-            f"  fix: {WHERE_TO_LOOK}. Rerun the command to resume.\n"
-            "       If a server never joins, delete it in the Hetzner Console, then: "
-            f"{suggest.ops('rebuild')}\n"
-            f"       If this cluster has never been up: {suggest.ops('rebuild --new-keys')}"
+            f"timed out waiting for nodes to join the cluster: {'; '.join(left)}",
+            _how_to_retry(api, names, plan),
         )
     wait_until(pods, TRAEFIK_SECONDS, _log_progress)
+
+
+def _how_to_retry(api: Cluster, names: Sequence[str], plan: ServerPlan) -> str:
+    if plan.is_cluster_discarded:
+        return advice_after_timeout(suggest.ops("rebuild"))
+    if not plan.joined:  # `ops nodes` needs a cluster that has been up.
+        return advice_after_timeout(suggest.ops("rebuild --new-keys"))
+    try:
+        nodes = api.nodes()
+    except UnreachableError as error:  # The new servers may be healthy.
+        return error.fix
+    failed = [name for name in names if name not in nodes or nodes[name].problem]
+    commands = [suggest.ops("nodes replace", name) for name in failed]
+    commands.append(suggest.ops("rebuild" if plan.replaces_lost else "repair"))
+    return advice_after_timeout(" && ".join(commands))

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
 
 from hcloud.servers import Server
@@ -19,7 +20,7 @@ from honeydue.clients.kubernetes.objects import annotation, filled, label, name_
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health.nodes import UPGRADED_AT
-from honeydue.hetzner.join_cluster import BOOT_SECONDS
+from honeydue.hetzner.join_cluster import BOOT_SECONDS, advice_after_timeout, wait_for_first_boot
 from honeydue.hetzner.leave_cluster import UnfinishedRemovalError, is_in_service, remove_node
 from honeydue.k3s.releases import numbers
 from honeydue.local.waiting import wait_until, waiting_for
@@ -81,7 +82,18 @@ class Maintenance:
                 self._hetzner.reinstall(server, NODE_IMAGE, new)
         elif (server := self._server(name)).status == Server.STATUS_OFF:
             self._hetzner.power(server, "poweron")  # It was erased, but not started.
+        self._wait_for_k3s(name)
         self._return_to_service(name, boot_id)
+
+    def _wait_for_k3s(self, name: str) -> None:
+        self._stack.changes.append(name)
+        with phase("waiting for the node to join"):
+            problems = partial(self.cluster.join_problems, [name])
+            left = wait_for_first_boot(
+                self._hetzner, self.cluster, [name], problems, seconds=BOOT_SECONDS
+            )
+            if left:
+                raise OpsError("; ".join(left), advice_after_timeout("rerun the command"))
 
     def renew(self, name: str, _boot_id: str) -> None:
         """Update Traefik: drain the node, then delete its Traefik pod so that it is recreated."""

@@ -19,6 +19,7 @@ from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
 from honeydue.hetzner.server_plan import plan_servers
 from honeydue.k3s.cloud_init import render
+from honeydue.local import waiting
 from tests.support import sample
 from tests.support.boots import boot
 from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, pod
@@ -307,6 +308,45 @@ def test_up_waits_for_the_traefik_of_a_new_node_unless_the_cluster_has_none_yet(
     fake_cluster.later = {20.0: lambda: fake_cluster.pods.extend(pods)}
     wait(fake_cluster)
     assert 20 <= fake_cluster.clock < join_cluster.TRAEFIK_SECONDS
+
+
+FIRST_IS_RUNNING = state_with(
+    ("honeydue:hetzner:Nodes", {"joined": {"honeydue-1": "honeydue-1"}}),
+    (SERVER, {"name": "honeydue-1"}),
+)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_reachable", "rebooted", "fix"),
+    [
+        (EMPTY, True, ["honeydue-2"], "ops rebuild --new-keys"),
+        (EMPTY, False, list(NODES), "ops rebuild --new-keys"),
+        (state_with(KEY, (SERVER, {"name": "honeydue-2"})), True, [], "ops rebuild --new-keys"),
+        (FIRST_IS_RUNNING, True, ["honeydue-2"], ": ops nodes replace honeydue-2 && ops repair"),
+        (FIRST_IS_RUNNING, False, [], "ops status"),
+    ],
+)
+def test_only_this_runs_servers_without_k3s_are_rebooted_and_only_once(
+    fake_cluster: FakeCluster,
+    hetzner: Running,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    state: State,
+    is_reachable: bool,
+    rebooted: list[str],
+    fix: str,
+) -> None:
+    monkeypatch.setattr(waiting, "POLL_SECONDS", 100)
+    del fake_cluster.listed["honeydue-2"]
+    if not is_reachable:
+        fake_cluster.health = dict.fromkeys(NODES, NO_RESPONSE)
+
+    with pytest.raises(NodeError) as timeout:
+        wait(fake_cluster, state)
+
+    assert [call.args[0].name for call in hetzner.datacenter.reboot.call_args_list] == rebooted
+    assert not hetzner.datacenter.rebuild.called
+    assert timeout.value.fix.splitlines()[0].endswith(fix)
 
 
 # --- leaving ---

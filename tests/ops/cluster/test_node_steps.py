@@ -124,6 +124,7 @@ def test_a_dead_node_that_is_not_replaced_gets_no_users(prod: FakeProduction) ->
 def test_a_resumed_replacement_does_not_erase_the_server_again(prod: FakeProduction) -> None:
     boot = prod.clouds.datacenter.start.side_effect
     prod.clouds.datacenter.start.side_effect = None  # It boots later than the command waits.
+    prod.clouds.datacenter.reboot.side_effect = None
     assert prod.ops(REPLACE) == 4
     assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
     boot(*prod.clouds.datacenter.start.call_args.args)
@@ -298,3 +299,17 @@ def test_an_interrupted_deletion_is_finished_instead_of_undone(prod: FakeProduct
     prod.power_off("honeydue-2")
     prod.cluster.listed["honeydue-2"]["metadata"]["deletionTimestamp"] = "2027-01-01T03:00:00Z"
     assert first_fix(prod) == "repair --allow-danger"
+
+
+def test_a_reinstalled_server_without_k3s_is_healed_by_a_reboot(prod: FakeProduction) -> None:
+    prod.clouds.datacenter.start.side_effect = None
+
+    assert prod.ops(REPLACE) == 0
+
+    assert prod.events == [(event, "honeydue-2") for event in ("stop", "erase", "reboot")]
+
+
+def test_a_server_that_never_joined_can_be_reinstalled(prod: FakeProduction) -> None:
+    del prod.cluster.listed["honeydue-2"]
+    assert prod.ops(REPLACE) == 0
+    assert prod.events == reinstalled("honeydue-2")
