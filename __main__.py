@@ -3,7 +3,8 @@
 from honeydue import fast_imports
 from honeydue.clients.pulumi import state
 
-export = state.start_reading()  # Runs in the background during the imports, which take seconds.
+request = globals().get("request")  # `ops` passes this argument, and `pulumi up` does not.
+export = state.start_reading(request.export if request else None)  # Runs during the slow imports.
 
 with fast_imports():
     import pulumi
@@ -32,7 +33,7 @@ with fast_imports():
     from honeydue.kubernetes.coredns import CoreDns
     from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
     from honeydue.moving import standby
-    from honeydue.release.run.inputs import read_inputs
+    from honeydue.release.run.inputs import Request, read_inputs
     from honeydue.release.run.run import ReleaseRun
     from honeydue.release.verification.smoke_test import public_urls
 
@@ -40,7 +41,7 @@ hide_abandoned_program()
 warn_of_a_newer_cli()
 
 # The operation, the settings and the previous state are read here, and nowhere else.
-inputs = read_inputs(export)
+inputs = read_inputs(request or Request(), export)
 plan, previous = inputs.plan, inputs.previous
 settings = plan.settings
 cluster = settings.cluster

@@ -1,20 +1,12 @@
-"""The operation that a Pulumi run performs: a deploy or a restore.
-
-`pulumi up` cannot pass arguments to the program, so `ops` passes the operation in one environment
-variable. Without it, the program deploys the stack file.
-"""
+"""The operation that a Pulumi run performs: a deploy or a restore."""
 
 from __future__ import annotations
 
 import os
 from typing import ClassVar, Final, Literal
 
-from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
+from pydantic import BaseModel, ConfigDict
 
-from honeydue.errors import OpsError
-
-OPERATION: Final = "HONEYDUE_OPERATION"
-"""The deploy or restore that `ops` has asked the program to run, as JSON."""
 NO_BACKUP: Final = "HONEYDUE_NO_BACKUP"
 """Skip the database backup that precedes a release."""
 NO_MIGRATION: Final = "HONEYDUE_NO_MIGRATION"
@@ -93,19 +85,3 @@ def with_skips(operation: Operation) -> Operation:
         if is_set(NO_MIGRATION):
             skips["no_migration"] = True
     return operation.model_copy(update=skips)
-
-
-def is_from_ops() -> bool:
-    """Return True if `ops` started this run. It then prints the dangers and the next steps."""
-    return bool(os.environ.get(OPERATION))
-
-
-def current() -> Operation:
-    """Return the operation of this Pulumi run. Raises OpsError."""
-    if not is_from_ops():
-        return with_skips(Deploy())
-    try:
-        return TypeAdapter[Operation](Operation).validate_json(os.environ[OPERATION])
-    except ValidationError:
-        what = f"the environment variable {OPERATION} is reserved for `ops`"
-        raise OpsError(what, f"unset {OPERATION}") from None

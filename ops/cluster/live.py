@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from honeydue.cloudflare import client_limit
-from honeydue.config.operation import OPERATION, Operation, Restore
+from honeydue.config.operation import Operation, Restore
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
@@ -15,11 +15,10 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inputs import in_clone
-from honeydue.release.run.inspection import Inspection, reusing, with_live_revisions
+from honeydue.release.run.inputs import Request, in_clone
+from honeydue.release.run.inspection import Inspection, with_live_revisions
 from ops.cluster import old_cluster
 from ops.cluster.survey import Survey
-from ops.pulumi.engine import variables
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.vendors import images
@@ -92,14 +91,9 @@ class Live:
             lost_images=lost,
         )
 
-    @contextmanager
-    def running(self, operation: Operation) -> Iterator[None]:
-        """Make the Pulumi program perform `operation` in this block, with this inspection."""
-        with (
-            variables(**{OPERATION: operation.model_dump_json()}),
-            reusing(self.inspection) if self.inspection else nullcontext(),
-        ):
-            yield
+    def request(self, operation: Operation) -> Request:
+        """Return the request that makes the program perform `operation` on this inspection."""
+        return Request(operation, self.inspection)
 
     def read_again(self, stack: Stack) -> Live:
         """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.

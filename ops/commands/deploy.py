@@ -99,8 +99,7 @@ def deploy(
         reason = "this is a dry run" if dry_run else last_deploy.reason_to_preview(live)
         if reason:
             say(f"  {'preview':<11}needed, because {reason}")
-            with live.running(operation):
-                steps = show_preview(draft)
+            steps = show_preview(draft, live.request(operation))
             plan = live.plan(draft, operation)
         else:
             say(f"  {'preview':<11}skipped, because only the application's code has changed")
@@ -145,11 +144,10 @@ def _release(
     """
     clock = Clock()
     try:
-        with live.running(operation):
-            if pending_types(draft.backend.state()):
-                complete_state(draft)
-            with apply.once_live(draft, write_file):
-                apply.run_up(draft, title, clock)
+        if pending_types(draft.backend.state()):
+            complete_state(draft, live.request(operation))
+        with apply.once_live(draft, write_file):
+            apply.run_up(draft, live.request(operation), title, clock)
     except UpdateError as error:
         if no_rollback or len(draft.history().unfinished) <= len(live.history.unfinished):
             raise

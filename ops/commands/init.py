@@ -20,6 +20,7 @@ import typer
 from honeydue.config import stacks
 from honeydue.config.changes import ALERTS, BACKUPS
 from honeydue.config.models.cluster import ZONES
+from honeydue.release.run.inputs import Request
 from ops.cluster import old_cluster
 from ops.options import StackOption
 from ops.pulumi import passphrase
@@ -73,7 +74,7 @@ def init(
     stack.settings.checked()
 
     print("\nThe settings are complete. `pulumi up` will make these changes:\n", flush=True)
-    stack.engine.preview()
+    stack.engine.preview(Request())
     if kubeconfig:
         print(f"\n{old_cluster.current.report(stack, kubeconfig)}")
     _show_next_steps(stack)

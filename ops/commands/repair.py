@@ -49,8 +49,7 @@ def repair(
     with acquire_lock_if_possible(stack, "repair"):
         live = Live.of(stack)
         if not (operation := intended(live.history, "repair")):
-            with live.running(Deploy()):
-                complete_state(stack)
+            complete_state(stack, live.request(Deploy()))
             up = suggest.pulumi("up")
             say(f"The Pulumi state is repaired. To resume the first deploy: {up}")
             return Outcome.DONE
@@ -62,10 +61,10 @@ def repair(
 
 
 def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: bool) -> Outcome:
-    with live.running(plan.operation):
-        complete_state(stack)
-        say(f"restore {plan.target}, on the stack {stack.name}", "bold")
-        found = [*dangers(plan), *losses(show_preview(stack))]
+    request = live.request(plan.operation)
+    complete_state(stack, request)
+    say(f"restore {plan.target}, on the stack {stack.name}", "bold")
+    found = [*dangers(plan), *losses(show_preview(stack, request))]
     require_consent(stack, plan, found, suggest.ops("repair"), allowed=allow_danger)
     if not confirmed("Apply these changes?", yes=yes):
         return apply.decline(dry_run=False)

@@ -25,6 +25,7 @@ from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, serving_cluster, side_of
+from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.moving import behaviour, progress, routes
@@ -327,7 +328,9 @@ class Mover:
         workers = tuple(f"::workloads-{service}" for service in self._new.workers)
         with phase("updating the Pulumi state"):
             steps = [
-                step for step in self._stack.engine.preview(quiet=True) if step.op.value != "same"
+                step
+                for step in self._stack.engine.preview(Request(), quiet=True)
+                if step.op.value != "same"
             ]
             if all(
                 step.op.value == "update"
@@ -339,7 +342,7 @@ class Mover:
                 )
                 for step in steps
             ):
-                self._stack.engine.up(message="move", quiet=True)
+                self._stack.engine.up(Request(), message="move", quiet=True)
                 return
         print(
             "Your settings have other changes too. To review and apply them: "

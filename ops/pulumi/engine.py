@@ -12,7 +12,8 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext, suppress
-from functools import cached_property
+from dataclasses import replace
+from functools import cached_property, partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.store import read_history
+from honeydue.release.run.inputs import Request
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import StalePlanError, UpdateError, explained, without_marks
@@ -67,7 +69,9 @@ class Engine:
             # A preparation that fails is repeated when it is needed, and reported then.
             threading.Thread(target=_quietly, args=(prepare,), daemon=True).start()
 
-    def preview(self, *, quiet: bool = False, on_event: OnEvent | None = None) -> list[Step]:
+    def preview(
+        self, request: Request, *, quiet: bool = False, on_event: OnEvent | None = None
+    ) -> list[Step]:
         """Return the steps that `up` would take. An unchanged resource has the `op` "same"."""
         steps: list[Step] = []
 
@@ -81,7 +85,7 @@ class Engine:
             self._cli.api.preview,
             collect,
             quiet=quiet,
-            program=self._program,
+            program=partial(self._program, request),
             config_file=str(self.settings_file),
         )
         # Pulumi manages default providers automatically, so they do not count as changes.
@@ -89,6 +93,7 @@ class Engine:
 
     def up(
         self,
+        request: Request,
         *,
         message: str,
         exclude: Sequence[str] = (),
@@ -112,7 +117,7 @@ class Engine:
                 check.set_exception(error)
                 raise
             check.set_result(None)
-            self._program()
+            self._program(request)
 
         def note(event: events.EngineEvent) -> None:
             if name := _change_in(event):
@@ -144,12 +149,12 @@ class Engine:
         self._backend.clear_cache()
         self._run(self._cli.api.refresh, None, quiet=quiet, target=urns, show_secrets=False)
 
-    def planned(self) -> list[dict[str, Any]]:
+    def planned(self, request: Request) -> list[dict[str, Any]]:
         """Return the resources that `pulumi up` would create, in the format of Pulumi's state.
 
         Their secrets are encrypted.
         """
-        steps, plans = self._plan()
+        steps, plans = self._plan(request)
         # The steps omit secrets, so take the inputs from the plan file, which has them encrypted.
         return [
             step["newState"] | {"inputs": plans[step["urn"]]["goal"]["inputDiff"].get("adds", {})}
@@ -162,27 +167,30 @@ class Engine:
 
         `component` is the resource's type token. Secret outputs stay encrypted.
         """
-        _, plans = self._plan()
+        _, plans = self._plan(Request())
         return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
 
-    def _plan(self) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    def _plan(self, request: Request) -> tuple[list[dict[str, Any]], dict[str, Any]]:
         """Return the steps of a preview, and the plan of each resource by its URN."""
         with tempfile.TemporaryDirectory() as folder:
             plan = Path(folder) / "plan.json"
             preview = self._cli.api.preview
             options = {"json": True, "plan": str(plan), "config_file": str(self.settings_file)}
-            shown = self._run(preview, None, quiet=True, program=self._program, **options)
+            shown = self._run(
+                preview, None, quiet=True, program=partial(self._program, request), **options
+            )
             return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
 
-    def _program(self) -> None:
+    def _program(self, request: Request) -> None:
         """Run the Pulumi program in this process.
 
         Otherwise the preview and the update would each start a process, and spend seconds importing
         the provider SDKs.
         """
-        with chdir(self._cli.folder), state.reading_from(self._backend.state):
+        arguments = {"request": replace(request, export=self._backend.state)}
+        with chdir(self._cli.folder):
             try:
-                runpy.run_path("__main__.py")
+                runpy.run_path("__main__.py", init_globals=arguments)
             except RunError as error:
                 # Pulumi prints an uncaught error twice, and a list of invalid settings is long.
                 log.error(str(error))

@@ -3,7 +3,7 @@
 stack = Stack.open()        # --stack, PULUMI_STACK, the selected one, or prod
 stack.settings.services     # Pulumi.<stack>.yaml
 stack.backend.state()       # the state, the history and Pulumi's lock
-stack.engine.preview()      # preview, up and refresh
+stack.engine.up(request)    # preview, up and refresh
 """
 
 from __future__ import annotations

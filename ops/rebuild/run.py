@@ -13,7 +13,7 @@ from honeydue.config.models.validators import one_of
 from honeydue.config.operation import NO_BACKUP, NO_MIGRATION, Deploy, Operation, is_set
 from honeydue.errors import OpsError
 from honeydue.release.planning.summary import render
-from ops.cluster.live import Live
+from honeydue.release.run.inputs import Request
 from ops.cluster.survey import take_survey
 from ops.pulumi.stack import Stack
 from ops.rebuild import capacity
@@ -44,8 +44,8 @@ def rebuild(stack: Stack, options: Options) -> bool:
     is_confirmed = not options.dry_run and _confirm(stack, plan, options)
     if is_confirmed:
         # Without an inspection, the program makes its own, after the earlier steps' changes.
-        with stack.draft() as draft, Live(history).running(operation), ExitStack() as exits:
-            context = Context(stack, draft, history, exits, Clock())
+        with stack.draft() as draft, ExitStack() as exits:
+            context = Context(stack, draft, Request(operation), history, exits, Clock())
             for step in plan.steps:
                 step.run(context)
         if plan.is_partial:

@@ -30,6 +30,7 @@ from honeydue.local.waiting import wait_until
 from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line
+from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
@@ -69,6 +70,7 @@ class Context:
     stack: Stack
     draft: Stack
     """The stack with a temporary copy of its settings file, which `pulumi up` will read."""
+    request: Request
     history: History
     """The history that the plan is based on."""
     until_the_end: ExitStack
@@ -237,7 +239,7 @@ class RemoveNodes(Step):
 @dataclass(frozen=True)
 class CompleteState(Step):
     def run(self, context: Context) -> None:
-        complete_state(context.draft)
+        complete_state(context.draft, context.request)
 
 
 @dataclass(frozen=True)
@@ -362,7 +364,7 @@ class Update(Step):
                 once_live(stack, lambda: finish_rollback(stack, context.history)),
                 waiting("Running `pulumi up`") as report,
             ):
-                engine.up(message="rebuild", on_event=show, quiet=True)
+                engine.up(context.request, message="rebuild", on_event=show, quiet=True)
         except UpdateError as error:
             raise OpsError(error.what, self._other_servers(stack, error) or error.fix) from None
 

@@ -16,6 +16,7 @@ from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.images import build
 from honeydue.release.history.history import History
+from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
 from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
@@ -97,7 +98,13 @@ def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
 
 
 def run_up(
-    stack: Stack, title: str, clock: Clock, *, builds: bool = True, exclude: Sequence[str] = ()
+    stack: Stack,
+    request: Request,
+    title: str,
+    clock: Clock,
+    *,
+    builds: bool = True,
+    exclude: Sequence[str] = (),
 ) -> None:
     """Run `pulumi up`, and print its progress and any warnings that the preview did not show."""
     shown = set(stack.engine.warnings)
@@ -110,7 +117,7 @@ def run_up(
             clock.say_once(sanitize(warning), "yellow")
 
     with waiting("Comparing the settings with the Pulumi state") as describe:
-        stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
+        stack.engine.up(request, message=title, exclude=exclude, on_event=show, quiet=True)
 
 
 def progress_in(event: EngineEvent, *, builds: bool = True) -> str:

@@ -13,6 +13,7 @@ from honeydue.release.planning.dangers import Danger, DangerKind
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render
 from honeydue.release.run.announcement import preview_summary, preview_warnings
+from honeydue.release.run.inputs import Request
 from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
@@ -31,7 +32,7 @@ def show_summary(draft: Stack, plan: Plan) -> None:
         say(warning, "yellow")
 
 
-def show_preview(draft: Stack) -> list[Step]:
+def show_preview(draft: Stack, request: Request) -> list[Step]:
     """Run `pulumi preview`, print a summary, and return the steps that change a resource.
 
     `draft` is the stack with a temporary settings file that contains the commits to deploy.
@@ -43,7 +44,7 @@ def show_preview(draft: Stack) -> list[Step]:
             say(indent(without_marks(diagnostic.message), "  "))
 
     with waiting("Running `pulumi preview`"):
-        planned = draft.engine.preview(quiet=True, on_event=show)
+        planned = draft.engine.preview(request, quiet=True, on_event=show)
     steps = [step for step in planned if step.op.value in _OPERATIONS]
     _show_counts([step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))])
     say(f"  {'details':<11}{draft.engine.log}")

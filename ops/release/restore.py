@@ -26,12 +26,13 @@ def run_restore(stack: Stack, live: Live, plan: Plan, clock: Clock) -> None:
     A rollback reads no stack file. It also excludes Hetzner's resources, so that a lost server
     cannot block it.
     """
-    with stack.draft(empty=plan.is_rollback) as draft, live.running(plan.operation):
+    with stack.draft(empty=plan.is_rollback) as draft:
+        request = live.request(plan.operation)
         title = f"{plan.operation.action} to {plan.target}"
         if plan.is_rollback:
-            run_up(draft, title, clock, builds=False, exclude=[_HETZNER])
+            run_up(draft, request, title, clock, builds=False, exclude=[_HETZNER])
         else:
-            run_up(draft, title, clock)
+            run_up(draft, request, title, clock)
 
 
 def finish_rollback(stack: Stack, before: History) -> None:

@@ -18,6 +18,7 @@ from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
 from honeydue.release.history import store
 from honeydue.release.history.history import Origin, Revision, timestamp
+from honeydue.release.run.inputs import Request
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -37,7 +38,7 @@ TOKENS: Final = {
 """For each provider type, the name of its token input and the config key that supplies it."""
 
 
-def complete_state(stack: Stack) -> None:
+def complete_state(stack: Stack, request: Request) -> None:
     """Update Pulumi's state to match the resources that exist at Hetzner and Cloudflare.
 
     No cloud resource is changed, and it is safe to interrupt and rerun this.
@@ -59,7 +60,7 @@ def complete_state(stack: Stack) -> None:
     _refresh(stack, state, at_vendors)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
-        planned = {entry["urn"]: entry for entry in stack.engine.planned()}
+        planned = {entry["urn"]: entry for entry in stack.engine.planned(request)}
         state = stack.backend.export()
         lost = list(_orphaned(planned, interrupted, vendors, state))
         if not lost:

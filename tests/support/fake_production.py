@@ -44,6 +44,7 @@ from tests.support import releases, sample
 from tests.support.fake_cluster import NO_RESPONSE, FakeCluster, node
 from tests.support.fake_network import FakeNetwork
 from tests.support.fake_pulumi import (
+    PROGRAM,
     FakePulumi,
     Resource,
     read_config,
@@ -332,7 +333,7 @@ class FakeProduction:
         shared_client.cache_clear()  # Each command is a new process.
 
     def _write_files(self) -> None:
-        (self.folder / "__main__.py").touch()
+        (self.folder / "__main__.py").write_text(PROGRAM)
         (self.folder / "ca.pem").write_bytes(_certificate_and_key()[0])
         encrypted = with_settings(_PLAIN, {path: secure(SECRETS[path]) for path in SECRETS})
         self.file.write_text(json.dumps({"encryptionsalt": "v1:salt", "config": encrypted}))

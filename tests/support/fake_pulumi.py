@@ -25,10 +25,14 @@ from pulumi.automation import events
 
 from honeydue.config import operation
 from honeydue.errors import OpsError
+from honeydue.release.run.inputs import Request
 
 Resource = dict[str, Any]
 
 STACK: Final = "prod"
+PROGRAM: Final = f"from {__name__} import REQUESTS; REQUESTS[:] = [request]"
+"""A `__main__.py` that only records its argument."""
+REQUESTS: Final[list[Request]] = []
 _MARK: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 
 
@@ -255,7 +259,14 @@ class FakePulumi:
             raise automation.CommandError(automation.CommandResult("", "", 255)) from None
         config = read_config(Path(options["config_file"]))
         resources = copy.deepcopy(self.resources)
-        self.updates.append(Update(operation.current(), config, resources, options["exclude"]))
+        self.updates.append(
+            Update(
+                REQUESTS.pop().operation or operation.Deploy(),
+                config,
+                resources,
+                options["exclude"],
+            )
+        )
         self.during_update()
 
     def _refresh(self, *, target: list[str] | None, **_: Any) -> None:

@@ -15,6 +15,7 @@ from honeydue.config import changes, operation
 from honeydue.k3s import go_yaml
 from honeydue.release.history.history import History, Origin
 from honeydue.release.planning.plan import Plan
+from honeydue.release.run.inputs import Request
 from honeydue.release.run.inspection import Inspection
 from ops.cluster.live import Live
 from ops.cluster.losses import Losses
@@ -56,11 +57,16 @@ class FakeEngine(Engine):
     def preview(self, *_: Any, **__: Any) -> list[Any]:
         return []
 
-    def up(self, *_: Any, **__: Any) -> None:
+    def up(self, request: Request, **_: Any) -> None:
         production = self.fake.production
         settings = PlainSettings(self._cli)
         settings.file = self.settings_file
-        plan = plan_of(production, mock.Mock(settings=settings), self._cli.folder)
+        plan = plan_of(
+            production,
+            mock.Mock(settings=settings, backend=self._backend),
+            self._cli.folder,
+            request,
+        )
         self.changes.append("api")
         self.fake.meanwhile()
         end = self.fake.ends.get(plan.release.commit, "passes")
@@ -69,10 +75,11 @@ class FakeEngine(Engine):
             raise UpdateError([("", "api: its new pod cannot start")])
 
 
-def plan_of(production: Production, stack: Any, folder: Path) -> Plan:
+def plan_of(production: Production, stack: Any, folder: Path, request: Request) -> Plan:
     """Return the plan that the program would make for the operation that `ops` has passed."""
     stack.name, stack.folder = "prod", folder
-    return Live(production.history, Inspection(production.drifts)).plan(stack, operation.current())
+    wanted = request.operation or operation.Deploy()
+    return Live(production.history, Inspection(production.drifts)).plan(stack, wanted)
 
 
 class FakeStack(Stack):
@@ -122,7 +129,7 @@ def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     monkeypatch.setattr(Origin, "of", lambda _: LAPTOP)
     monkeypatch.setattr(Losses, "of", lambda _: Losses())
     monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
-    monkeypatch.setattr("ops.commands.repair.complete_state", lambda _: None)
+    monkeypatch.setattr("ops.commands.repair.complete_state", lambda *_: None)
     monkeypatch.setattr("honeydue.release.verification.smoke_test.check_urls", lambda _: [])
     monkeypatch.setattr(
         "honeydue.release.drift.detection.compare", lambda *_: stack.fake.production.drifts

@@ -19,11 +19,10 @@ import pytest
 from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.clients.kubernetes.client import Response
 from honeydue.clients.kubernetes.cluster import Cluster, Node
-from honeydue.clients.pulumi.state import reading_from
-from honeydue.config.operation import OPERATION, Operation
+from honeydue.config.operation import Operation
 from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
-from ops.pulumi.engine import variables
+from honeydue.release.run.inputs import Request
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY
@@ -31,7 +30,6 @@ from tests.support import sample
 from tests.support.hetzner_cloud import Running, running
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Outputs, Recorded, Recording, record
-from tests.support.state import serve_export
 from tests.support.steps import Steps
 
 MAIN = REPOSITORY / "__main__.py"
@@ -112,13 +110,9 @@ def rerun(
 
     def program() -> None:
         """Pass the state and the operation in the way that `ops` does."""
-        passed = operation.model_dump_json() if operation else ""
-        with reading_from(lambda: deployment), variables(**{OPERATION: passed}):
-            runpy.run_path(str(MAIN))
+        runpy.run_path(str(MAIN), {"request": Request(operation, export=lambda: deployment)})
 
-    with tempfile.TemporaryDirectory() as folder, monkeypatch.context() as patch:
-        serve_export(patch, Path(folder), deployment)
-        return record(program, outputs=outputs, preview=preview, stack=stack)
+    return record(program, outputs=outputs, preview=preview, stack=stack)
 
 
 def shows(text: str, secret: str) -> bool:

@@ -35,6 +35,7 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.history.release import Release
 from honeydue.release.planning.next_steps import Situation, Track, next_steps
 from honeydue.release.planning.plan import Plan
+from honeydue.release.run.inputs import Request
 from honeydue.release.run.inspection import Inspection
 from ops import cli
 from ops.cluster import losses, survey
@@ -189,7 +190,7 @@ class World:
                 new = int(words[-1]) if words[-1].isdecimal() else words[-1]
                 self.files[self.clone] = changes.applied(self.files[self.clone], {words[-2]: new})
             else:
-                Clone(self).engine.up(message="")
+                Clone(self).engine.up(Request(), message="")
         except UpdateError:
             return 1
         except (Killed, KeyboardInterrupt):
@@ -367,9 +368,9 @@ class Clone(Stack):
         self.backend: Any = _Anything(state=lambda: {"resources": []}, url=str)
         self.engine: Any = _Anything(up=self._up, warnings=[], log="")
 
-    def _up(self, **_: Any) -> None:
+    def _up(self, request: Request, **_: Any) -> None:
         self.changes.append("api")
-        self.world.update(plan_of(self.world.production, self, self.folder))
+        self.world.update(plan_of(self.world.production, self, self.folder, request))
 
     @contextmanager
     def draft(self, *, empty: bool = False) -> Iterator[Stack]:

@@ -6,10 +6,9 @@ The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
-from contextvars import ContextVar, copy_context
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -28,7 +27,6 @@ _BEFORE_VERSION_3: Final = (":NetworkPolicy::policies-allow-dns", ":Stash::relea
 
 Entry = dict[str, Any]
 """A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
-_source: Final[ContextVar[Callable[[], dict[str, Any]]]] = ContextVar("source")
 
 
 @dataclass(frozen=True)
@@ -53,23 +51,10 @@ class State:
         return roots[0].get("adminKubeconfig") if roots else None
 
 
-@contextmanager
-def reading_from(source: Callable[[], dict[str, Any]]) -> Iterator[None]:
-    """Make the program call `source` for its initial state, which is in the format of `parse`.
-
-    `ops` runs the program in its own process, so the two can share one export.
-    """
-    token = _source.set(source)
-    try:
-        yield
-    finally:
-        _source.reset(token)
-
-
-def start_reading() -> Future[State]:
+def start_reading(source: Callable[[], dict[str, Any]] | None = None) -> Future[State]:
     """Run `read` in the background."""
     pool = ThreadPoolExecutor(1)
-    reading = pool.submit(copy_context().run, read, _source.get(None))
+    reading = pool.submit(copy_context().run, read, source)
     pool.shutdown(wait=False)
     return reading
 

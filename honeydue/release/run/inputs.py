@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import pulumi
 import yaml
@@ -20,19 +22,25 @@ from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
 from honeydue.config.models.base import INHERITED
 from honeydue.config.models.settings import Settings
-from honeydue.config.operation import Restore
+from honeydue.config.operation import Deploy, Operation, Restore
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history import store
 from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inspection import (
-    Inspection,
-    cluster_of,
-    reused,
-    with_live_revisions,
-)
+from honeydue.release.run.inspection import Inspection, cluster_of, with_live_revisions
+
+
+@dataclass(frozen=True)
+class Request:
+    """The argument with which `ops` runs the program. The defaults are those of `pulumi up`."""
+
+    operation: Operation | None = None
+    inspection: Inspection | None = None
+    """With this, the program reverts exactly the drift that the operator has seen."""
+    export: Callable[[], dict[str, Any]] | None = None
+    """Returns the result of `state.parse`, so that `ops` and the program share one export."""
 
 
 @dataclass(frozen=True)
@@ -48,12 +56,12 @@ class Inputs:
     """The inspection of the cluster that `ops` has shown to the operator."""
 
 
-def read_inputs(export: Future[State]) -> Inputs:
+def read_inputs(request: Request, export: Future[State]) -> Inputs:
     """Return the inputs of this run, once the state is exported. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     _name_the_stack_in_advice(stack)
     overrides.refuse_for_a_real_stack(stack)
-    wanted = operation.current()
+    wanted = request.operation or operation.with_skips(Deploy())
     previous = export.result()
     file = parsing.decoded(all_config())
     client_limit.require_removed(previous.resources, file)
@@ -65,9 +73,9 @@ def read_inputs(export: Future[State]) -> Inputs:
     return Inputs(
         plan=in_clone(plan, Path.cwd()),
         previous=previous,
-        is_from_ops=operation.is_from_ops(),
+        is_from_ops=bool(request.operation),
         ignores_lock=operation.is_set(operation.IGNORE_LOCK),
-        inspection=reused(),
+        inspection=request.inspection,
     )
 
 

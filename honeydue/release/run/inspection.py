@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final
 
 import pulumi
 from lightkube.resources.apps_v1 import Deployment
@@ -53,26 +51,6 @@ class Inspection:
         readiness = {name_of(node): is_true(node, "Ready") for node in nodes.result()}
         drifts = detection.compare(cluster, resources, expected)
         return Inspection(drifts, down, generations, readiness)
-
-
-_known: Final[list[Inspection]] = []
-
-
-@contextmanager
-def reusing(inspection: Inspection) -> Iterator[None]:
-    """Make runs of the program in this process use an inspection that `ops` has already made.
-
-    They then revert exactly the drift that the operator has seen.
-    """
-    _known.append(inspection)
-    try:
-        yield
-    finally:
-        _known.pop()
-
-
-def reused() -> Inspection | None:
-    return _known[-1] if _known else None
 
 
 def with_live_revisions(history: History, cluster: Cluster) -> History:

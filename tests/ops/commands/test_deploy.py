@@ -19,7 +19,8 @@ from pulumi.automation import OpType
 from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
-from honeydue.release.run.inspection import inspect_cluster, reused
+from honeydue.release.run.inputs import Request
+from honeydue.release.run.inspection import inspect_cluster
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
@@ -157,7 +158,7 @@ def test_a_vendors_outage_blocks_only_a_deploy_that_changes_its_resources(
     for app in (vendors.hetzner.cloud.app, vendors.cloudflare.app):
         app.refuse("unavailable", times=5000)
     step = mock.Mock(op=OpType.UPDATE)
-    monkeypatch.setattr(stack.engine, "preview", lambda **_: [step])
+    monkeypatch.setattr(stack.engine, "preview", lambda *_, **__: [step])
     step.type = "hcloud:index/firewall:Firewall"
     assert "Hetzner" in refusal(stack, deploy, "bbbbbbb")
     step.type = "cloudflare:index/dnsRecord:DnsRecord"
@@ -215,7 +216,7 @@ def test_a_release_deployed_during_the_prompt_is_not_overwritten(
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
         stack.edit({"release": "ccccccc"})
-        stack.engine.up(message="a colleague's")
+        stack.engine.up(Request(), message="a colleague's")
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)
@@ -337,7 +338,7 @@ def test_an_ancestor_of_the_running_commit_is_dangerous(stack: FakeStack, tmp_pa
     assert "ops deploy --settings-only" in refusal(stack, deploy, skipped)
     assert deploy(stack, sibling, yes=True) == 0
     stack.edit({"release": "bbbbbbb"})
-    stack.engine.up(message="from a commit that this checkout has not fetched")
+    stack.engine.up(Request(), message="from a commit that this checkout has not fetched")
     assert "--allow-danger" in refusal(stack, deploy, commit("before a fetch of bbbbbbb"))
 
 
@@ -349,9 +350,9 @@ def test_without_a_checkout_an_earlier_deploy_counts_as_older(stack: FakeStack) 
 def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def program(**_: object) -> list[object]:
+    def program(request: Request, **_: object) -> list[object]:
         assert inspect_cluster(
-            State(), detection.unmodified, reused(), ignores_lock=False
+            State(), detection.unmodified, request.inspection, ignores_lock=False
         ).is_complete
         return []
 
@@ -359,6 +360,6 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     monkeypatch.setattr(detection, "compare", compare)
     monkeypatch.setattr("honeydue.release.run.inspection.cluster_of", lambda _: stack.api)
     monkeypatch.setattr(stack.engine, "preview", program)
-    stack.fake.meanwhile = program
+    monkeypatch.setattr(stack.engine, "up", program)
     stack.release("bbbbbbb", {})
     assert compare.call_count == 2

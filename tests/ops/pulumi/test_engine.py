@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from honeydue.release.run.inputs import Request
 from ops.pulumi.failures import StalePlanError
 from tests.support.fake_production import SERVER, FakeProduction
 from tests.support.fake_pulumi import resource
@@ -26,6 +27,6 @@ def test_an_update_does_not_overwrite_a_run_that_the_command_has_not_seen(
     interfere(prod)
 
     with pytest.raises(StalePlanError):
-        stack.engine.up(message="mine")
+        stack.engine.up(Request(), message="mine")
 
     assert not prod.pulumi.updates

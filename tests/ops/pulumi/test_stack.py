@@ -21,6 +21,7 @@ from honeydue.local import processes
 from honeydue.local.local_files import save_file
 from honeydue.release.history import store
 from honeydue.release.history.history import History
+from honeydue.release.run.inputs import Request
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.setup import answers, staging
@@ -97,7 +98,7 @@ def test_pulumi_errors_include_a_fix(
     (production.folder / "bin" / "pulumi").write_text("#!/bin/sh\necho v3.100.0\n")
     (production.folder / "bin" / "pulumi").chmod(0o755)
     with pytest.raises(OpsError, match="too old"):
-        production.stack.engine.preview()
+        production.stack.engine.preview(Request())
 
 
 @pytest.mark.gate
@@ -105,7 +106,7 @@ def test_state_import_refuses_after_a_concurrent_change(production: Production) 
     read = production.stack.backend.export()
     production.stack.backend.replace_state(read)  # nothing has changed
     production.stack.settings.set("honeydue:release", "bbbbbbb")
-    production.stack.engine.up(message="somebody else's")
+    production.stack.engine.up(Request(), message="somebody else's")
     newer = production.stack.backend.export()
     with pytest.raises(OpsError, match="has changed since it was read"):
         production.stack.backend.replace_state(read)
@@ -120,7 +121,7 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
     def somebody_stores(history: History) -> None:
         stash = f'pulumi.Stash("revision-finished", input={store.encode(history, 1)})'
         file.write_text(program + stash)
-        production.stack.engine.up(message="somebody else's")
+        production.stack.engine.up(Request(), message="somebody else's")
 
     def somebody_is_killed() -> None:
         state = json.loads(production.state.read_text())
@@ -139,9 +140,9 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
             assert draft.outputs()["release"] == "aaaaaaa"
             interfere()
             with pytest.raises(StalePlanError):
-                draft.engine.up(message="mine")
+                draft.engine.up(Request(), message="mine")
         assert draft.history().revisions == deployed.revisions
-        draft.engine.up(message="again")
+        draft.engine.up(Request(), message="again")
         assert draft.outputs()["release"] == "bbbbbbb"
 
 
@@ -149,13 +150,13 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
 def test_the_program_shares_its_exports_with_the_command(production: Production) -> None:
     with (production.folder / "__main__.py").open("a") as program:
         print("from honeydue.clients.pulumi import state", file=program)
-        print("assert state.start_reading().result().of_type(state.ROOT)[0]", file=program)
+        print("assert state.read(request.export).of_type(state.ROOT)[0]", file=program)
     stack = production.stack
     stack.history()
     with mock.patch.object(processes, "run", wraps=processes.run) as run:
-        stack.engine.preview()
+        stack.engine.preview(Request())
         assert run.call_count == 0
-        stack.engine.up(message="")
+        stack.engine.up(Request(), message="")
         assert run.call_count == 1
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
+from honeydue.release.run.inputs import Request
 from ops.vendors.state import complete_state
 from rehearsal.fakes import ZONES
 from tests.rehearsal.clouds.contract import Contract
@@ -25,10 +26,10 @@ def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> No
         stack = lab.stack
         stack.settings.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
         stack.settings.set("honeydue:dns.adminHosts", ["admin"])
-        stack.engine.preview()
-        stack.engine.up(message="first")
+        stack.engine.preview(Request())
+        stack.engine.up(Request(), message="first")
         lab.forget("hcloud:", "cloudflare:")
-        complete_state(stack)
+        complete_state(stack, Request())
         assert not lab.differences()
 
         hetzner, cloudflare = Hetzner("h" * 64), Cloudflare("c" * 40, *ZONES)

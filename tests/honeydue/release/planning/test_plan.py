@@ -263,7 +263,7 @@ def test_plain_pulumi_skips_the_verification_if_its_variable_is_set(
 ) -> None:
     plan = after({}).plan(edited(FIRST, {"release": "bbbbbbb"}))
     monkeypatch.setenv(operation.NO_VERIFY, "1")
-    skipping = replace(plan, operation=operation.current())
+    skipping = replace(plan, operation=operation.with_skips(operation.Deploy()))
     assert (skipping.verify_seconds, skipping.takes_a_backup) == (0, True)
     rollback = after({}, {"release": "bbbbbbb"}).plan_rollback()
     assert not replace(rollback, operation=operation.with_skips(rollback.operation)).verify_seconds
