@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Future
+from contextlib import closing
 from threading import Thread
 from typing import Any, TypeVar
 
@@ -24,26 +25,45 @@ class Background:
     """Runs release steps concurrently with Pulumi's resource operations.
 
     `on_failure` is called once, with the first error and its phase. It returns what to report.
+    Every step waits for `is_targeted`, and is skipped if that is True.
     """
 
-    def __init__(self, on_failure: Callable[[OpsError, Phase], Awaitable[OpsError]]) -> None:
+    def __init__(
+        self,
+        is_targeted: asyncio.Future[bool],
+        on_failure: Callable[[OpsError, Phase], Awaitable[OpsError]],
+    ) -> None:
+        self._is_targeted = is_targeted
         self._on_failure = on_failure
         self._failure: asyncio.Future[OpsError] | None = None
         self._steps: list[asyncio.Future[None]] = []
 
     def add(
-        self, phase: Phase, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
+        self,
+        phase: Phase,
+        step: Coroutine[Any, Any, None],
+        result: pulumi.Input[Result],
+        *,
+        if_targeted: Callable[[], Awaitable[None]] | None = None,
     ) -> pulumi.Input[Result]:
         """Start a deploy step, such as a database backup, in the background.
 
         Return a Pulumi input that resolves to `result` once the step has finished. A preview skips
         the step. The step may wait for resources, but Pulumi does not see those as dependencies,
-        so `pulumi up --target` does not have to include them.
+        so `pulumi up --target` does not have to include them. It runs `if_targeted` instead.
         """
         if pulumi.runtime.is_dry_run():
             step.close()
             return result
-        self._steps.append(asyncio.ensure_future(self._guarded(phase, step)))
+
+        async def run() -> None:
+            with closing(step):
+                if not await self._is_targeted:
+                    await step
+                elif if_targeted:
+                    await if_targeted()
+
+        self._steps.append(asyncio.ensure_future(self._guarded(phase, run())))
         finished: pulumi.Output[None] = pulumi.Output.from_input(self._steps[-1])
         return finished.apply(lambda _: result)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection
 from typing import Any
 
@@ -25,13 +24,9 @@ class Recorder:
 
     def __init__(self, plan: Plan, previous: state.State, failing_urls: list[str]) -> None:
         self.history = plan.history
-        self.is_targeted = False
-        """True once the run is known to skip resources, because of `--target` or `--exclude`."""
         self._plan = plan
-        self._previous = previous
         self._store = Store(previous.resources)
         self._time = timestamp()
-        self._is_saved = False
         self._has_ended = False
         self._has_revision = plan.has_revision and not pulumi.runtime.is_dry_run()
         if self._has_revision:
@@ -39,10 +34,17 @@ class Recorder:
         else:
             self._store.keep_checkpoints()
 
-    async def start(self) -> None:
-        if self._has_revision:
-            self._is_saved = await self._store.save("revision-started", self.history)
-            self.is_targeted = not self._is_saved
+    async def start(self) -> bool:
+        """Save the pending revision, and return whether this is a targeted run.
+
+        Pulumi does not tell a program about `--target`, but then skips the revision's Stash. Such a
+        run is recorded at once. One without a revision has no changed setting to skip.
+        """
+        if not self._has_revision or await self._store.save("revision-started", self.history):
+            return False
+        self.history = self._plan.targeted(self._time)
+        await self._end()
+        return True
 
     async def prepare(self, built: Release, **results: Any) -> None:
         """Record the image digests, the backup's ID and the upcoming migrations in the history."""
@@ -65,31 +67,15 @@ class Recorder:
         await self._end()
 
     async def stop(self, reason: str, cause: Cause, **details: Any) -> None:
-        """Record that this `pulumi up` failed, or was not verified because it skipped resources."""
+        """Record that this `pulumi up` failed."""
         if self._has_ended:
             return
         if self._has_revision:
             self.history = self.history.failed(reason, cause, **details)
-        if self._has_revision and self.is_targeted:
-            await self._note_targeted_run()
         await self._end()
-
-    async def _note_targeted_run(self) -> None:
-        """Keep the failed deploy if it may be partly live. Otherwise record only the settings."""
-        has_changed_the_cluster = await asyncio.to_thread(_has_changed_the_cluster, self._previous)
-        if not (self._plan.deploys and (self._is_saved or has_changed_the_cluster)):
-            targeted = self._plan.targeted(self._time)
-            is_a_change = targeted.revisions[-1].changed or has_changed_the_cluster
-            self.history = targeted if is_a_change else self._plan.history
 
     async def _end(self) -> None:
         self._has_ended = True
         self._store.archive(self.history)
         if self._has_revision:
             await self._store.save("revision-finished", self.history)
-
-
-def _has_changed_the_cluster(previous: state.State) -> bool:
-    """Return True if this `pulumi up` has created or updated a Kubernetes object."""
-    before = {entry["urn"]: entry["inputs"] for entry in previous.objects}
-    return any(entry["inputs"] != before.get(entry["urn"]) for entry in state.read().objects)

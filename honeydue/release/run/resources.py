@@ -8,6 +8,7 @@ from typing import Any
 
 import pulumi
 
+from honeydue import suggest
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.pulumi.internals import (
     Amendment,
@@ -16,8 +17,19 @@ from honeydue.clients.pulumi.internals import (
     value_of,
 )
 from honeydue.clients.pulumi.state import State
+from honeydue.errors import OpsError
 from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.planning.plan import Plan
+
+
+class SkippedError(OpsError):
+    """Pulumi has not applied a resource that the release needs."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            f"{name} failed or was skipped, so this run has stopped",
+            f"rerun it without --target or --exclude: {suggest.pulumi('up')}",
+        )
 
 
 class Resources:
@@ -51,13 +63,14 @@ class Resources:
         declared = self._declared.values()
         return [args.resource for args in declared if args.type_.partition(":")[0] in packages]
 
-    async def are_applied(self, resources: Iterable[Any]) -> bool:
-        """Wait for the resources. Return False if `--target` or `--exclude` skipped a change."""
-        unchecked = set(resources) - self._applied
-        if not all(await asyncio.gather(*map(self._is_applied, unchecked))):
-            return False
-        self._applied |= unchecked
-        return True
+    async def require_applied(self, resources: Iterable[Any]) -> None:
+        """Wait for the resources. Raises SkippedError if one was skipped, as with `--exclude`."""
+        unchecked = [resource for resource in resources if resource not in self._applied]
+        results = await asyncio.gather(*map(self._is_applied, unchecked))
+        for resource, is_applied in zip(unchecked, results, strict=True):
+            if not is_applied:
+                raise SkippedError(self._declared[resource].name)
+        self._applied.update(unchecked)
 
     async def _is_applied(self, resource: Any) -> bool:
         if not await value_of(resource.id):

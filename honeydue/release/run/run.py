@@ -5,6 +5,9 @@
 
 Each step returns an input that the following resources depend on. A step that raises stops the run
 between two Pulumi operations, so none is left pending. A preview runs no step.
+
+Neither does a run with `--target`, which changes only the infrastructure. In any other run, a
+resource that Pulumi has skipped is an error.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import pulumi
 from lightkube.resources.networking_v1 import Ingress
@@ -44,17 +47,9 @@ from honeydue.release.run.background import Background
 from honeydue.release.run.inputs import Inputs
 from honeydue.release.run.inspection import cluster_of, inspect_cluster, require_no_drift
 from honeydue.release.run.recorder import Recorder
-from honeydue.release.run.resources import Resources
+from honeydue.release.run.resources import Resources, SkippedError
 from honeydue.release.verification import smoke_test
 from honeydue.release.verification.observation import Verification
-
-_FULL_RUN: Final = "run `pulumi up` without other options"
-_INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
-_UNPREPARED: Final = (
-    "the release in your settings was not deployed: it needs a database backup or a migration "
-    "first. Neither ran, because a resource failed or was skipped (as with --target). "
-    "Targeted infrastructure changes have been applied"
-)
 
 
 class ReleaseRun:
@@ -102,7 +97,8 @@ class ReleaseRun:
         self._failing_before = plan.failing_before(failing)
         self._resources = Resources(plan, previous)
         self._recorder = Recorder(plan, previous, failing)
-        self._steps = Background(self._record_failure)
+        is_targeted = asyncio.ensure_future(self._recorder.start())
+        self._steps = Background(is_targeted, self._record_failure)
 
     @property
     def node_readiness(self) -> Mapping[str, bool] | None:
@@ -121,12 +117,9 @@ class ReleaseRun:
     # Start
 
     def start(self) -> pulumi.ResourceOptions:
-        """Record in the release history that this `pulumi up` has started.
-
-        Return resource options that make a Pulumi provider wait until the record is saved.
-        """
+        """Return options that make a provider wait until this run's revision is saved."""
         nothing: Sequence[pulumi.Resource] = []
-        saved = self._steps.add("infrastructure", self._recorder.start(), nothing)
+        saved = self._steps.add("infrastructure", asyncio.sleep(0), nothing)
         return pulumi.ResourceOptions(depends_on=saved)
 
     def enter_cluster(
@@ -143,8 +136,18 @@ class ReleaseRun:
         )
 
         async def wait_for_vendors() -> None:
-            if not await self._resources.are_applied(at_vendors) and not self._plan.is_rollback:
-                raise OpsError(_INCOMPLETE, _FULL_RUN)
+            if not self._plan.is_rollback:  # It excludes Hetzner's resources.
+                await self._resources.require_applied(at_vendors)
+
+        async def refuse_a_release() -> None:
+            await value_of([resource.urn for resource in at_vendors])
+            if self._plan.deploys:
+                raise OpsError(
+                    "--target cannot deploy the release in your settings, so the cluster and DNS "
+                    "were not changed. Other targets, such as the firewall, were applied",
+                    f"to deploy the release: {suggest.pulumi('up')}",
+                )
+            pulumi.log.warn("This run has --target, so it will verify nothing.")
 
         applied = pulumi.Output.secret(
             self._steps.add("infrastructure", wait_for_vendors(), settings)
@@ -153,15 +156,15 @@ class ReleaseRun:
 
         async def enter() -> None:
             if not (known := await value_of(pulumi.Output.all(api, nodes, stash.urn))):
-                raise OpsError(_INCOMPLETE, _FULL_RUN)
+                raise SkippedError("a key, an address or a server")
             self._cluster = known[0]
             hosts, failing = self._hosts - self._new_hosts, self._failing_before
             self._verification = Verification(self._cluster, self._plan, hosts, failing)
             self._has_cluster = True
-            if self._plan.reverts_drift and not self._recorder.is_targeted:
+            if self._plan.reverts_drift:
                 await self._steps.run(self._prepare_cluster)
 
-        return self._steps.add("infrastructure", enter(), nodes)
+        return self._steps.add("infrastructure", enter(), nodes, if_targeted=refuse_a_release)
 
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
@@ -195,17 +198,9 @@ class ReleaseRun:
 
         async def step() -> None:
             await asyncio.gather(*earlier_steps, value_of(last.urn))
-            if not await self._resources.are_applied(resources):
-                self._recorder.is_targeted = True
-            if not self._recorder.is_targeted:
-                self._built = replace(self._plan, built=await value_of(digests))
-                await self._revert_drift(resources)
-            elif self._plan.takes_a_backup or self._plan.migrations:
-                raise OpsError(
-                    _UNPREPARED,
-                    f"to deploy the release, {_FULL_RUN}. If you only wanted the targeted "
-                    "changes, no action is needed",
-                )
+            await self._resources.require_applied(resources)
+            self._built = replace(self._plan, built=await value_of(digests))
+            await self._revert_drift(resources)
             backup = ""
             if self._plan.deploys:
                 backup = await self._steps.run(self._take_backup)
@@ -223,8 +218,7 @@ class ReleaseRun:
     def _take_backup(self, report: Report) -> str:
         """Back up the database and return the backup's ID. Return "" if no backup is needed."""
         plan = self._plan
-        if not self._recorder.is_targeted:
-            jobs.wait_for_pre_deploy(self._cluster, report)
+        jobs.wait_for_pre_deploy(self._cluster, report)
         if not plan.takes_a_backup:
             return ""
         purpose = f"before {self._recorder.history.revisions[-1]}"
@@ -297,12 +291,6 @@ class ReleaseRun:
             if not self._plan.deploys or not (service.singleton or service.schedule):
                 return
             old = old_workloads.predecessors(self._cluster, service, self._plan.settings.services)
-            if old and self._recorder.is_targeted:
-                what = (
-                    f"the service {old[0]} may have been renamed to {service.name}, and --target "
-                    "cannot deploy a rename"
-                )
-                raise OpsError(what, _FULL_RUN)
             old_workloads.stop_predecessors(self._cluster, service, old, report)
 
         return self._steps.add_blocking("rollout", work, after)
@@ -311,8 +299,7 @@ class ReleaseRun:
         """Return an input that resolves to `deployment` once its new pods are available."""
 
         async def step() -> None:
-            if not await self._resources.are_applied([deployment]):
-                return
+            await self._resources.require_applied([deployment])
             is_reverted = any(drift.name == name for drift in self._drifts)
             await self._revert_drift([deployment])
             if is_reverted or all(drift.name != name for drift in self._plan.drifts):
@@ -328,7 +315,7 @@ class ReleaseRun:
         now = rollout.identity(live)
         is_updated = now[:2] != rollout.declared_identity(self._previous, name)
         is_unverified = now != verified if history.unfinished else now[:2] != verified[:2]
-        if is_updated or is_reverted or (is_unverified and not self._recorder.is_targeted):
+        if is_updated or is_reverted or is_unverified:
             if self._plan.target:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)
             live = self._verification.roll_out(name, report)
@@ -364,16 +351,7 @@ class ReleaseRun:
         async def step() -> None:
             await asyncio.gather(*earlier_steps)
             resources = self._resources.of("command", "kubernetes", "cloudflare")
-            if not await self._resources.are_applied(resources) or self._recorder.is_targeted:
-                pulumi.log.warn(
-                    "This run skipped resources (as with --target), so nothing was verified: "
-                    "the final health checks and the smoke test did not run."
-                )
-                self._recorder.is_targeted = True
-                await self._recorder.stop(
-                    "the run skipped resources, and was not verified", "unknown"
-                )
-                return
+            await self._resources.require_applied(resources)
             declared = await self._resources.object_names()
             await self._revert_drift(resources)
             await asyncio.to_thread(revert.delete_left_over, self._cluster, self._drifts, declared)

@@ -44,7 +44,7 @@ from tests.support.fake_api import FakeApi, finish
 from tests.support.histories import digest, history_of
 from tests.support.recording import Recorded, record
 from tests.support.releases import FIRST, after, edited
-from tests.support.state import entry, serve_export
+from tests.support.state import entry
 
 DECLARED: Final = "honeydue-secrets-aaaaaaaaaa"
 UNUSED: Final = "honeydue-secrets-bbbbbbbbbb"
@@ -140,7 +140,6 @@ class Production:
 def production(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Production:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))  # Failed pods' logs are saved there.
     monkeypatch.setattr(run, "TRAEFIK_SECONDS", 0)
-    serve_export(monkeypatch, tmp_path, None)
     return Production(monkeypatch)
 
 
@@ -197,25 +196,41 @@ def test_a_run_that_deploys_nothing_prunes_nothing_and_keeps_manual_changes(
     assert production.applied["worker"].ignore_changes == ("*",)
 
 
-def test_a_targeted_run_cleans_up_nothing(production: Production) -> None:
-    add_obsolete_objects(production)
-    production.skipped = "worker"
-    assert production.up(new_setting()) == set()
-
-
-def test_a_targeted_deploy_that_may_be_partly_live_is_recorded_as_failed(
+def test_a_skipped_resource_fails_the_deploy_and_nothing_is_cleaned_up(
     production: Production,
 ) -> None:
+    add_obsolete_objects(production)
     production.skipped = "worker"
-    production.up(new_setting())
+    before = production.cluster.snapshot()
+    with pytest.raises(OpsError, match="worker failed or was skipped"):
+        production.up(new_setting())
+    assert production.cluster.changed_since(before) == set()
     stored = production.applied["revision-finished"].inputs["input"]["revisions"]
     assert json.loads(stored[-1])["status"] == "failed"
 
 
-def test_a_run_that_is_targeted_from_the_start_reverts_no_drift(production: Production) -> None:
+def test_a_targeted_run_is_recorded_and_takes_no_step(production: Production) -> None:
+    add_obsolete_objects(production)
+    production.skipped = "revision-started"
+    assert production.up(deploy(**{"dns.ssl": "full"})) == set()
+    assert "worker" in production.applied
+    last = production.applied["history"].outputs["revisions"][-1]
+    assert json.loads(last).items() >= {"action": "targeted", "changed": ["dns.ssl"]}.items()
+
+
+def test_a_targeted_run_with_an_undeployed_release_stops_before_the_cluster(
+    production: Production,
+) -> None:
     production.add(Service, "api", {"type": "ClusterIP"})["spec"]["type"] = "NodePort"
     production.skipped = "revision-started"
-    assert production.up(new_setting()) == set()
+    before = production.cluster.snapshot()
+    with pytest.raises(OpsError, match="--target cannot deploy"):
+        production.up(new_setting())
+    assert production.cluster.changed_since(before) == set()
+    assert "secret" not in production.applied
+    assert (
+        json.loads(production.applied["history"].outputs["revisions"][-1])["action"] == "targeted"
+    )
 
 
 def test_a_deploy_is_refused_before_its_migration_if_the_worker_is_on_a_lost_node(
@@ -226,18 +241,6 @@ def test_a_deploy_is_refused_before_its_migration_if_the_worker_is_on_a_lost_nod
     with pytest.raises(OpsError, match="honeydue-2"):
         production.up(new_commit())
     assert production.cluster.requests == []
-
-
-def test_a_targeted_run_does_not_stop_a_singleton_that_may_have_been_renamed(
-    production: Production,
-) -> None:
-    production.cluster.discard(Deployment, "worker")
-    production.state.pop()
-    old = production.add_singleton("old-worker")
-    production.skipped = "secret"
-    with pytest.raises(OpsError, match="old-worker"):
-        production.up(new_setting())
-    assert old["spec"]["replicas"] == 1
 
 
 def test_a_deploy_backs_up_and_migrates_after_a_running_migration(production: Production) -> None:
