@@ -19,8 +19,9 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import health, suggest
-from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE, has_ended
+from honeydue.clients.kubernetes.client import CLIENT_NAME, NAMESPACE, SYSTEM, has_ended
 from honeydue.clients.kubernetes.objects import (
+    Object,
     condition,
     container_statuses,
     filled,
@@ -240,14 +241,25 @@ def diagnose(objects: Objects, now: datetime | None = None) -> list[Finding]:
     now = now or datetime.now(UTC)
     events = sorted(objects.events, key=lambda event: event.lastTimestamp or _LONG_AGO)
     lost = {name_of(node) for node in objects.nodes if not is_true(node, "Ready")}
-    findings = [
-        *(_Pod(pod, events, now).diagnose() for pod in objects.pods if _should_be_ready(pod, lost)),
-        *map(_replicaset, objects.replica_sets),
-        *map(_deployment, objects.deployments),
+    pods = [pod for pod in objects.pods if _should_be_ready(pod, lost)]
+    results: list[tuple[Object, Finding | None]] = [
+        *((pod, _Pod(pod, events, now).diagnose()) for pod in pods),
+        *((item, _replicaset(item)) for item in objects.replica_sets),
+        *((item, _deployment(item)) for item in objects.deployments),
     ]
-    merged = _merged(finding for finding in findings if finding)
+    merged = _merged(_in_namespace(found, namespace_of(item)) for item, found in results if found)
     return sorted(
         merged, key=lambda finding: (not finding.critical, finding.about, finding.symptom)
+    )
+
+
+def _in_namespace(finding: Finding, namespace: str) -> Finding:
+    """Turn a finding into a warning if no user's request depends on its namespace."""
+    if namespace in (NAMESPACE, SYSTEM):
+        return finding
+    about, fix = f"{namespace}/{finding.about}", f"kubectl -n {namespace} describe pods"
+    return Finding(
+        about, finding.symptom, finding.message, finding.cause, fix, False, pods=finding.pods
     )
 
 

@@ -47,8 +47,11 @@ class Project:
 
     @property
     def managers(self) -> Mapping[str, Server]:
-        ours = self.ours.items()
-        return {name: server for name, server in ours if filled(server.labels)["role"] == "manager"}
+        return {
+            name: server
+            for name, server in self.ours.items()
+            if filled(server.labels).get("role") == "manager"
+        }
 
 
 async def read_project(

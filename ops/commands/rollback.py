@@ -9,6 +9,7 @@ import typer
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.pulumi.state import describe
 from honeydue.config.operation import with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.advice import Advice, Step
@@ -82,6 +83,8 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")
     say(indent(render(summarize(plan)), "  "))
+    if names := ", ".join(map(describe, stack.backend.state().get("foreign", ()))):
+        say(f"These will be deleted unless this clone's __main__.py has them: {names}", "yellow")
     return title
 
 

@@ -11,6 +11,7 @@ from pulumi.automation import errors
 from semver import VersionInfo
 
 from honeydue import suggest
+from honeydue.clients.pulumi.state import ROOT, describe
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.tools import install
@@ -57,6 +58,8 @@ class UpdateError(OpsError):
 
     def __init__(self, errors: list[tuple[str, str]]) -> None:
         self.urn, message = errors[0]
+        if self.urn and f"::{ROOT}::" not in self.urn:
+            message = f"{describe(self.urn)}: {message}"
         super().__init__(*OpsError.split(message))
 
 

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.clients.pulumi.state import SECRET
+from honeydue.clients.pulumi.state import EXTRAS_PAGE, SECRET, describe, is_ignored
 from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
 from honeydue.release.history import store
@@ -56,12 +56,15 @@ def complete_state(stack: Stack, request: Request) -> None:
             raise error
         say(f"{error.what}. Its resources will not be refreshed.", "yellow")
     reachable = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
-    at_vendors = [entry for entry in state["resources"] if entry["type"].startswith(reachable)]
+    ours = [entry for entry in state["resources"] if not is_ignored(entry)]
+    at_vendors = [entry for entry in ours if entry["type"].startswith(reachable)]
     _refresh(stack, state, at_vendors)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
         planned = {entry["urn"]: entry for entry in stack.engine.planned(request)}
         state = stack.backend.export()
+        if request.operation and request.operation.is_rebuild:
+            _refuse_foreign(planned, state)
         lost = list(_orphaned(planned, interrupted, vendors, state))
         if not lost:
             return
@@ -71,6 +74,18 @@ def complete_state(stack: Stack, request: Request) -> None:
             put(state, resource)
         drop_dangling_dependencies(state)
         _refresh(stack, state, lost)
+
+
+def _refuse_foreign(planned: Resources, state: Exported) -> None:
+    """Raise OpsError if a rebuild would create a foreign resource, which may already exist."""
+    new = planned.keys() - {entry["urn"] for entry in state["resources"]}
+    if names := sorted(describe(urn) for urn in new if is_ignored(planned[urn])):
+        raise OpsError(
+            "a rebuild cannot adopt your own resources, which Pulumi's state is missing: "
+            + ", ".join(names),
+            "remove them from __main__.py, which deletes nothing, and rerun the command. "
+            f"To manage them again afterwards: {EXTRAS_PAGE}",
+        )
 
 
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
@@ -100,7 +115,7 @@ def _orphaned(
         if (unknown := _unknown_inputs(entry, planned)) <= _NOT_IDENTIFYING
     }
     for resource in (complete | interrupted).values():
-        existing = vendors.find(resource)
+        existing = None if is_ignored(resource) else vendors.find(resource)
         if existing and (resource["type"], existing.id) not in known:
             if existing.missing:
                 raise _name_conflict(resource, existing)
@@ -214,6 +229,8 @@ def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:
     removed = set()
     for entry in state["resources"]:
         is_named = any(entry["urn"].endswith(f":{name}") for name in names)
+        if is_ignored(entry):
+            continue
         if is_named or entry["type"].startswith(types) or entry.get("deletedWith") in removed:
             removed.add(entry["urn"])
     state["resources"] = [entry for entry in state["resources"] if entry["urn"] not in removed]

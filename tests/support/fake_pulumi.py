@@ -55,7 +55,16 @@ def secret(value: object) -> dict[str, str]:
 
 
 def urn(type_: str, name: str) -> str:
-    return f"urn:pulumi:{STACK}::honeydue::{type_}::{name}"
+    """Return the URN of one of our resources, which are all inside components."""
+    parent = "" if type_.startswith(("honeydue:", "pulumi:")) else "honeydue:test:Component$"
+    return f"urn:pulumi:{STACK}::honeydue::{parent}{type_}::{name}"
+
+
+def foreign(type_: str, name: str, inputs: Any = None) -> Resource:
+    """Return the state entry of a resource that the operator has added to the program."""
+    return resource(
+        type_, name, inputs, id=name, urn=f"urn:pulumi:{STACK}::honeydue::{type_}::{name}"
+    )
 
 
 def resource(type_: str, name: str, inputs: Any = None, **fields: Any) -> Resource:

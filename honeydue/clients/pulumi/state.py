@@ -22,6 +22,9 @@ SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1e
 ROOT: Final = "pulumi:pulumi:Stack"
 """The type of the root resource, which holds the stack outputs."""
 PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
+OWN_TYPES: Final = ("honeydue:", "pulumi:")
+"""The type prefixes of our top-level resources: components, providers and Stashes."""
+EXTRAS_PAGE: Final = "docs/book/16-your-own-resources.md"
 _BEFORE_VERSION_3: Final = (":NetworkPolicy::policies-allow-dns", ":Stash::releases")
 """The URN suffixes of resources that a successful upgrade to version 3.0.0 deletes."""
 
@@ -90,6 +93,9 @@ def _export() -> dict[str, Any]:
 def parse(exported: str) -> dict[str, Any]:
     """Return the `deployment` field of `pulumi stack export --show-secrets`, secrets unwrapped.
 
+    `resources` omits those that `is_ignored`, so that no reader takes one for a node or its record.
+    `foreign` lists the URNs of all foreign resources.
+
     Raises OpsError if the state is too old for this version of the program.
     """
     deployment = {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
@@ -99,7 +105,30 @@ def parse(exported: str) -> dict[str, Any]:
             "Nothing was changed",
             'upgrade it to 3.1.0 first; see "Upgrading an older stack" in CHANGELOG.md',
         )
-    return deployment
+    resources = deployment["resources"]
+    return deployment | {
+        "resources": [entry for entry in resources if not is_ignored(entry)],
+        "foreign": [entry["urn"] for entry in resources if is_foreign(entry["urn"])],
+    }
+
+
+def is_foreign(urn: str) -> bool:
+    """Return True for a resource that the operator has declared outside of our components."""
+    return not urn.split("::")[2].startswith(OWN_TYPES)
+
+
+def is_ignored(entry: Mapping[str, Any]) -> bool:
+    """Return True for a foreign resource that only Pulumi itself handles.
+
+    Kubernetes objects are never ignored, because a deploy deletes those that the state lacks.
+    """
+    return is_foreign(entry["urn"]) and not entry["type"].startswith("kubernetes:")
+
+
+def describe(urn: str) -> str:
+    """Return a resource's kind and name, such as `DnsRecord mail`."""
+    _, _, types, name = urn.split("::", 3)
+    return f"{types.rpartition(':')[2]} {name}"
 
 
 def _is_too_old(entry: Entry) -> bool:

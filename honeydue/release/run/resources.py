@@ -16,7 +16,7 @@ from honeydue.clients.pulumi.internals import (
     amend_all,
     value_of,
 )
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import EXTRAS_PAGE, OWN_TYPES, State
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.planning.plan import Plan
@@ -43,10 +43,13 @@ class Resources:
         self._previous = previous
         self._declared: dict[pulumi.Resource, Declaration] = {}
         self._applied: set[pulumi.Resource] = set()
+        self._ours: set[pulumi.Resource] = set()
         self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
         amend_all(self._watch)
 
     def _watch(self, args: Declaration) -> Amendment | None:
+        if args.type_.startswith(OWN_TYPES) or args.opts.parent in self._ours:
+            self._ours.add(args.resource)
         if isinstance(args.resource, pulumi.CustomResource):
             self._declared[args.resource] = args
         if not self._ignores(args):
@@ -57,6 +60,15 @@ class Resources:
 
     def _ignores(self, args: Declaration) -> bool:
         return any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._frozen)
+
+    def warn_of_foreign(self) -> None:
+        """Warn once about the resources that the operator has added to the program."""
+        names = [args.name for args in self._declared.values() if args.resource not in self._ours]
+        if names:
+            pulumi.log.warn(
+                "your own resources in __main__.py can block a rollback or a rebuild: "
+                f"{', '.join(names)}\n  fix: move them to a project of their own: {EXTRAS_PAGE}"
+            )
 
     def of(self, *packages: str) -> list[pulumi.Resource]:
         """Return the resources declared so far that belong to the given provider packages."""
@@ -73,7 +85,10 @@ class Resources:
         self._applied.update(unchecked)
 
     async def _is_applied(self, resource: Any) -> bool:
-        if not await value_of(resource.id):
+        exists = await value_of(resource.id)
+        if resource not in self._ours:  # The release does not need it.
+            return True
+        if not exists:
             return False
         if self._ignores(self._declared[resource]):
             return True
@@ -103,7 +118,8 @@ class Resources:
         objects: list[Any] = self.of("kubernetes")
         kinds = [self._declared[item].type_.rpartition(":")[2] for item in objects]
         ids = await asyncio.gather(*(value_of(item.id) for item in objects))
-        return {(kind, id_.rpartition("/")[2]) for kind, id_ in zip(kinds, ids, strict=True)}
+        pairs = zip(kinds, ids, strict=True)
+        return {(kind, id_.rpartition("/")[2]) for kind, id_ in pairs if id_}
 
 
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
@@ -120,7 +136,7 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
     return is_missing or drift.kind in WORKLOADS
 
 
-def _identity(values: Mapping[str, Any]) -> dict[str, str]:
+def _identity(values: Mapping[str, Any]) -> dict[str, Any]:
     """Return a Pulumi resource's `metadata.name`, `SPEC_HASH` annotation and `triggers`, if set.
 
     Comparing these between the resource's inputs and outputs shows whether Pulumi updated it.
@@ -133,4 +149,4 @@ def _identity(values: Mapping[str, Any]) -> dict[str, str]:
         "spec": (metadata.get("annotations") or {}).get(SPEC_HASH),
         "triggers": values.get("triggers"),
     }
-    return {name: str(part) for name, part in parts.items() if part}
+    return {name: part for name, part in parts.items() if part}

@@ -346,6 +346,8 @@ class ReleaseRun:
 
         Call this after all resources are declared.
         """
+        # The loop starts after the program's last line, which may be the operator's.
+        asyncio.get_event_loop().call_soon(self._resources.warn_of_foreign)
         earlier_steps = self._steps.scheduled()
 
         async def step() -> None:

@@ -13,11 +13,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import pulumi
+import pulumi_kubernetes
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import ConfigMap, Secret, Service
 from lightkube.resources.networking_v1 import Ingress
+from pulumi_command import local
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
@@ -29,6 +31,7 @@ from honeydue.clients.pulumi import state
 from honeydue.config.models import services
 from honeydue.config.operation import Deploy, Restore
 from honeydue.errors import OpsError
+from honeydue.kubernetes import provider
 from honeydue.kubernetes.manifests import labels
 from honeydue.release.drift import detection
 from honeydue.release.history.history import KEPT, History
@@ -68,6 +71,8 @@ class Production:
         self.failing_job = ""
         self.meanwhile: Callable[[], object] = lambda: None
         """This is called once the run has inspected the cluster."""
+        self.appended: Callable[[], object] = lambda: None
+        """The operator's own code at the end of the program."""
         self.skipped = ""
         """The name of the resource that Pulumi skips, as with `--exclude`."""
         self.applied: dict[str, Recorded] = {}
@@ -115,17 +120,19 @@ class Production:
             self.meanwhile()
             started: Any = release.start().depends_on
             ready = release.enter_cluster(pulumi.Output.from_input(self.cluster), started)
-            options = pulumi.ResourceOptions(depends_on=ready)
+            parent = pulumi.ComponentResource("honeydue:test:Application", "application")
+            options = pulumi.ResourceOptions(parent=parent, depends_on=ready)
             secret = core.Secret("secret", metadata={"name": DECLARED}, opts=options)
             done = release.back_up({}, secret)
             for job in services.pre_deploy_jobs(plan.settings.services):
                 done = release.migrate(job, [done])
             done = release.prepare_rollout(plan.settings.services["worker"], [done])
-            options = pulumi.ResourceOptions(depends_on=[done])
+            options = pulumi.ResourceOptions(parent=parent, depends_on=[done])
             spec: apps.DeploymentSpecArgsDict = {"selector": {}, "template": {}}
             apps.Deployment("worker", metadata={"name": "worker"}, spec=spec, opts=options)
             networking.Ingress("route", metadata={"name": "route"}, opts=options)
             release.finish()
+            self.appended()
 
         before = self.cluster.snapshot()
         record(program, stack="prod", outputs=self._apply, preview=preview)
@@ -361,3 +368,25 @@ def test_a_deploy_prunes_the_registry_and_a_rollback_does_not(
     finally:
         listener.stop()
     assert (old.exists(), new.exists()) == (kept, True)
+
+
+@pytest.mark.parametrize("preview", [False, True])
+def test_foreign_resources_get_one_warning_and_are_no_reason_to_skip_a_step(
+    production: Production, monkeypatch: pytest.MonkeyPatch, preview: bool
+) -> None:
+    def append() -> None:
+        local.Command("notify", create="true", triggers=[1])
+        options = provider.inside(pulumi_kubernetes.Provider("kubernetes"))
+        about: Any = pulumi.Output.from_input({"name": "limits"})
+        core.ResourceQuota("limits", metadata=about, opts=options)
+        core.LimitRange("range", metadata={"name": "range", "annotations": about}, opts=options)
+
+    warnings: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", warnings.append)
+    production.appended, production.skipped = append, "limits"
+
+    production.up(new_setting(), preview=preview)
+
+    (warning,) = (text for text in warnings if state.EXTRAS_PAGE in text)
+    assert ": notify, limits, range\n" in warning
+    assert preview or production.history.revisions[-1].status == "deployed"
