@@ -17,6 +17,7 @@ from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import Request, in_clone
 from honeydue.release.run.inspection import Inspection, with_live_revisions
+from honeydue.release.run.replacement import refuse_a_rename
 from ops.cluster import old_cluster
 from ops.cluster.survey import Survey
 from ops.pulumi.failures import StalePlanError
@@ -64,7 +65,9 @@ class Live:
     def plan(self, stack: Stack, operation: Operation) -> Plan:
         """Return what the Pulumi program will do for this operation. Raises OpsError."""
         file = {} if operation.is_rollback else stack.settings.decrypted()
-        client_limit.require_removed(stack.backend.state()["resources"], file)
+        resources = stack.backend.state()["resources"]
+        client_limit.require_removed(resources, file)
+        refuse_a_rename(resources, stack.name, file or self.history.infrastructure)
         if isinstance(operation, Restore):
             plan = restore.plan(stack.name, self.history, operation, file)
         else:

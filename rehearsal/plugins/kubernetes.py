@@ -76,7 +76,8 @@ class KubernetesProvider(Provider):
         fields += ("metadata.name", "metadata.namespace")
         replaces = [path for path in fields if _at(step.old, path) != _at(step.new, path)]
         # Two objects cannot have one name, not even while one replaces the other.
-        return replaces, id_of(step.old) == id_of(step.new)
+        # The provider does not know about `--replace`, so Pulumi then creates before it deletes.
+        return replaces, bool(replaces) and id_of(step.old) == id_of(step.new)
 
     def create(self, step: Step) -> tuple[str, Properties]:
         if step.is_preview:

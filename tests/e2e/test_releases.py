@@ -61,15 +61,10 @@ def test_the_official_provider_is_used(operator: Operator) -> None:
 def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> None:
     """Follow the "You:" steps of CHANGELOG.md."""
 
-    def dns_records() -> list[dict[str, object]]:
-        return list(operator.fake_state("cloudflare")["records"].values())
-
     def production() -> object:
-        records = [record for record in dns_records() if record["type"] == "A"]
+        records = operator.fake_state("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        pods = templates(operator)
-        del pods["redis"]  # It hands its keys over to a pod with the new script.
-        return operator.servers(), records, keys, pods, migrations(operator)
+        return operator.servers(), records, keys, templates(operator), migrations(operator)
 
     if not versions.has_the_previous_version():
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
@@ -78,7 +73,6 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
     shorten_waits(operator)
     output_of(operator, *DEPLOY, "--settings-only")
     assert production() == before
-    assert {record["type"] for record in dns_records()} == {"A"}
 
 
 def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
@@ -144,6 +138,16 @@ def test_the_audit_needs_no_passphrase(operator: Operator) -> None:
     assert SECRET not in (operator.checkout / "state.json").read_text()
     operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
     assert "History::history" in audit(operator, audit_commands()[-1]), "it can find plaintext"
+
+
+def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator) -> None:
+    before = objects(operator, "deployments")["api"]["metadata"]["uid"]
+    text = output_of(operator, *UP, "--replace", "**Deployment::*-api", code=1)
+    assert "ops restart api" in text
+
+    operator.must("pulumi", "stack", "rename", "rehearsal-2")
+    paste(operator, "pulumi stack rename .*", output_of(operator, *UP, "-s", "rehearsal-2", code=1))
+    assert objects(operator, "deployments")["api"]["metadata"]["uid"] == before
 
 
 def test_a_failed_migration_changes_no_deployment(operator: Operator) -> None:

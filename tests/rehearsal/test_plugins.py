@@ -25,7 +25,8 @@ pytestmark = pytest.mark.gate
 PROGRAM: Final = """
 import json, pathlib, pulumi, pulumi_kubernetes as k8s
 
-provider = k8s.Provider("k8s", kubeconfig=pathlib.Path("kubeconfig").read_text())
+kubeconfig = pathlib.Path("kubeconfig").read_text()
+provider = k8s.Provider("k8s", kubeconfig=kubeconfig, upsert_existing_objects=True)
 fields = json.loads(pathlib.Path("deployment.json").read_text())
 k8s.apps.v1.Deployment("trial", **fields, opts=pulumi.ResourceOptions(provider=provider))
 """

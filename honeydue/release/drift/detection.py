@@ -192,6 +192,13 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
     return [*drifts, *_left_over(entries, live)]
 
 
+def exists(cluster: Cluster, manifest: Manifest) -> bool:
+    """Return True if the cluster has an object of this kind and name. Raises OpsError."""
+    root = _api_root(manifest)
+    collection = _collection({root: _resources(cluster, root)}, manifest)
+    return cluster.request("GET", f"{collection}/{name_in(manifest)}", also_ok=(404,)).ok
+
+
 def _left_over(
     entries: Sequence[dict[str, Any]], live: Mapping[str, Mapping[str, Manifest]]
 ) -> Iterator[Drift]:

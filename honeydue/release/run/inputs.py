@@ -30,6 +30,7 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inspection import Inspection, cluster_of, with_live_revisions
+from honeydue.release.run.replacement import refuse_a_rename
 
 
 @dataclass(frozen=True)
@@ -66,6 +67,8 @@ def read_inputs(request: Request, export: Future[State]) -> Inputs:
     file = parsing.decoded(all_config())
     client_limit.require_removed(previous.resources, file)
     history = _read_history(previous)
+    infrastructure = history.infrastructure if wanted.is_rollback else file
+    refuse_a_rename(previous.resources, stack, infrastructure)
     if isinstance(wanted, Restore):
         plan = restore.plan(stack, history, wanted, file)
     else:

@@ -47,6 +47,7 @@ from honeydue.release.run.background import Background
 from honeydue.release.run.inputs import Inputs
 from honeydue.release.run.inspection import cluster_of, inspect_cluster, require_no_drift
 from honeydue.release.run.recorder import Recorder
+from honeydue.release.run.replacement import ReplacementGuard
 from honeydue.release.run.resources import Resources, SkippedError
 from honeydue.release.verification import smoke_test
 from honeydue.release.verification.observation import Verification
@@ -130,6 +131,7 @@ class ReleaseRun:
         This saves the infrastructure settings in Pulumi's state, and reverts the drift that would
         block the update. Return an input that resolves to `nodes` afterwards.
         """
+        ReplacementGuard(api, self._previous, self._plan.drifts)
         at_vendors = self._resources.of("hcloud", "cloudflare")
         settings = json.dumps(
             release_settings.infrastructure_of(self._plan.settings.config), sort_keys=True
