@@ -109,11 +109,16 @@ def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
     The numbers come from this project's release history, not from `kubectl rollout history`.
     A Deployment that has not yet replaced all of its old pods is ignored.
     """
-    numbers = {
-        annotation(deployment, CHANGED_BY)
-        for deployment in deployments
-        if _has_replaced_its_pods(deployment)
-    }
+    return _revisions(filter(_has_replaced_its_pods, deployments))
+
+
+def newest_revision(deployments: Iterable[Deployment]) -> int:
+    """Return the number of the last deploy that has changed one of these Deployments, or 0."""
+    return max(_revisions(deployments), default=0)
+
+
+def _revisions(deployments: Iterable[Deployment]) -> set[int]:
+    numbers = {annotation(deployment, CHANGED_BY) for deployment in deployments}
     return {int(number) for number in numbers if number.isdecimal()}
 
 

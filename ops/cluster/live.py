@@ -47,6 +47,7 @@ class Live:
             expected = old_cluster.current.expected(stack, cluster)
         try:
             inspection = Inspection.of(cluster, stack.backend.state()["resources"], expected)
+            history = history.with_newest_in_cluster(inspection.newest_revision)
             return Live(with_live_revisions(history, cluster), inspection)
         except UnreachableError:
             return Live(history)

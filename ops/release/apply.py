@@ -84,7 +84,7 @@ def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
         yield
     except (OpsError, KeyboardInterrupt) as error:
         history = stack.history()
-        is_live = history.next_number > number and history.revision(number).has_succeeded
+        is_live = any(run.number >= number and run.has_succeeded for run in history.revisions)
         if not is_live or isinstance(error, StalePlanError):  # That revision is another run's.
             raise
         write_file()

@@ -118,8 +118,9 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     }
     snapshot.nodes = list({**missing, **snapshot.survey.nodes}.values())
     snapshot.objects = _read_objects(cluster)
-    own = filter(in_app_namespace, snapshot.objects.deployments)
-    snapshot.history = snapshot.history.with_live(rollout.live_revisions(own))
+    own = list(filter(in_app_namespace, snapshot.objects.deployments))
+    history = snapshot.history.with_newest_in_cluster(rollout.newest_revision(own))
+    snapshot.history = history.with_live(rollout.live_revisions(own))
     snapshot.operation = current(cluster)
     try:
         snapshot.maintenance = unfinished(cluster)

@@ -70,6 +70,7 @@ class Revision(Stored):
     code_only: bool = False
     reverted: tuple[str, ...] = ()
     failing_before: tuple[str, ...] = ()
+    on_stale_state: bool = False
     # The results, which are added during the Pulumi run.
     backup: str = ""
     migrations: tuple[str, ...] = ()
@@ -131,6 +132,8 @@ class History(Stored):
 
     It contains secrets, and is used to recognize a stale stack file.
     """
+    newest_in_cluster: int = 0
+    """The highest revision number on a Deployment. It is not stored, and 0 until it was read."""
 
     def revision(self, number: int) -> Revision:
         return next(revision for revision in reversed(self.revisions) if revision.number == number)
@@ -143,7 +146,21 @@ class History(Stored):
 
     @property
     def next_number(self) -> int:
-        return self.revisions[-1].number + 1 if self.revisions else 1
+        last = self.revisions[-1].number if self.revisions else 0
+        return max(last, self.newest_in_cluster) + 1
+
+    @property
+    def is_stale(self) -> bool:
+        """True if Pulumi's state is missing a deploy, as after the import of an older export.
+
+        That lasts until a release succeeds, even if a failed one has overwritten the evidence.
+        """
+        if not self.deployed:
+            return False
+        if any(run.on_stale_state for run in self.unfinished):
+            return True
+        is_known = any(run.number == self.newest_in_cluster for run in self.unfinished)
+        return self.newest_in_cluster > self.deployed.number and not is_known
 
     @property
     def targets(self) -> list[Revision]:
@@ -324,6 +341,9 @@ class History(Stored):
             images=release.images,
             database=release.database,
         )
+
+    def with_newest_in_cluster(self, number: int) -> History:
+        return self.model_copy(update={"newest_in_cluster": number})
 
     def with_live(self, numbers: Collection[int]) -> History:
         """Return a copy of the history with `went_live` set on these unfinished deploys.

@@ -23,6 +23,7 @@ _AT_HETZNER: Final = ("operator", "cluster", "k3s", "protect", "hcloudToken")
 class DangerKind(Enum):
     """What a danger is about. Code and tests use this, and never its text."""
 
+    STALE_STATE = auto()
     STALE_FILE = auto()
     ROLLED_BACK_COMMIT = auto()
     OLDER_COMMIT = auto()
@@ -55,7 +56,8 @@ def dangers(plan: Plan) -> list[Danger]:
     history = plan.history
     if not history.current:
         return []
-    found = [*_stale_file(plan), *_unwanted_commits(plan), *_manual_changes(plan)]
+    found = [*_stale_state(plan), *_stale_file(plan)]
+    found += [*_unwanted_commits(plan), *_manual_changes(plan)]
     found += _live_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
     compared = history.live[-1:] if plan.code_only else history.live
@@ -88,6 +90,24 @@ def _failed_updates(plan: Plan) -> Iterator[Danger]:
 def reverting_the_update() -> Step:
     purpose = "if the update of this repository is the cause, revert it with git, then"
     return Step(purpose, suggest.ops("deploy --settings-only"))
+
+
+def _stale_state(plan: Plan) -> Iterator[Danger]:
+    if not plan.history.is_stale:
+        return
+    source = plan.target or f"the release of {plan.release.commit or 'the stack file'}"
+    yield Danger(
+        DangerKind.STALE_STATE,
+        f"Pulumi's state is stale, so {source} may replace newer code and secrets, "
+        "which the summary cannot list",
+        deploying_the_file(),
+    )
+
+
+def deploying_the_file() -> Step:
+    """`ops deploy` would take the commit from the checkout, or from the stale history."""
+    purpose = "check that the stack file has the commit and the settings that should run, then"
+    return Step(purpose, suggest.pulumi("up"))
 
 
 def _stale_file(plan: Plan) -> Iterator[Danger]:

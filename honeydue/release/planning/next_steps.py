@@ -33,7 +33,12 @@ from honeydue.release.history.history import History, Origin, Revision
 from honeydue.release.history.release import Release
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
-from honeydue.release.planning.dangers import Danger, dangers, reverting_the_update
+from honeydue.release.planning.dangers import (
+    Danger,
+    dangers,
+    deploying_the_file,
+    reverting_the_update,
+)
 from honeydue.release.planning.plan import Plan
 
 RECENT: Final = timedelta(days=1)
@@ -94,10 +99,13 @@ def render_tracks(tracks: Sequence[Track], after: str = "") -> str:
 
 
 def unfinished_revisions(situation: Situation) -> Iterator[Finding]:
-    """Report the last rebuild and the last other run, if they have failed or were interrupted."""
+    """Report a stale history, and the last rebuild and other run if they did not finish."""
     history = situation.history
     if situation.is_busy:
         return
+    if history.is_stale:
+        cause = f"it is missing a deploy after {history.deployed}, so it is probably an older copy"
+        yield Finding("Pulumi's state", "stale", "", cause, "", unknown=True, kind=Kind.UNFINISHED)
     if rebuild := history.interrupted_rebuild:
         if situation.hetzner_responds:
             yield _unfinished(rebuild, Kind.SERVER)
@@ -181,6 +189,8 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
     if situation.is_busy:
         wait = "wait for the running command; if it was killed, rerun it with --break-lock"
         return Advice([Step(wait)])
+    if situation.history.is_stale and finding.kind is not Kind.POD:
+        return _on_a_stale_state(situation)
     if finding.kind in (Kind.POD, Kind.RELEASE):
         return _service(situation, finding)
     advice = _recovery(situation)
@@ -188,6 +198,14 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         otherwise = Step("if that changes nothing, look at Traefik", suggest.ops("logs traefik"))
         return replace(advice, steps=[*advice.steps, otherwise])
     return advice
+
+
+def _on_a_stale_state(situation: Situation) -> Advice:
+    """Only the operator knows what should run. A restore is an option once a deploy has failed."""
+    history, steps = situation.history, [deploying_the_file()]
+    if history.failures and history.deployed:
+        steps += _rollback(situation, history.deployed, f"to return to {history.deployed}")
+    return Advice(steps, is_decision=True)
 
 
 def _rebuild(situation: Situation) -> Advice:

@@ -66,7 +66,7 @@ class Plan:
     def changes_the_release(self) -> bool:
         """True if the release, or the pods that the program renders for it, will change."""
         deployed = self.history.deployed
-        if not deployed or deployed.templates != self.templates:
+        if not deployed or self.history.is_stale or deployed.templates != self.templates:
             return True
         return not self.release.is_like(self.history.release_of(deployed))
 
@@ -309,6 +309,7 @@ class Plan:
             rollback_to=self.target.number if self.target else None,
             code_only=self.code_only,
             reverted=tuple(drift.name for drift in self.reverted_changes),
+            on_stale_state=self.history.is_stale,
             failing_before=self.failing_before(failing_now),
         )
         history = self.history.appended(revision, self._replaced)

@@ -32,6 +32,7 @@ class Inspection:
     """The Deployments without an available pod."""
     generations: revert.Generations = field(default_factory=dict)
     node_readiness: Mapping[str, bool] | None = None
+    newest_revision: int = 0
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
@@ -50,7 +51,8 @@ class Inspection:
         ]
         readiness = {name_of(node): is_true(node, "Ready") for node in nodes.result()}
         drifts = detection.compare(cluster, resources, expected)
-        return Inspection(drifts, down, generations, readiness)
+        newest = rollout.newest_revision(deployments)
+        return Inspection(drifts, down, generations, readiness, newest)
 
 
 def with_live_revisions(history: History, cluster: Cluster) -> History:

@@ -73,7 +73,8 @@ class ReleaseRun:
         self._inspection = inspect_cluster(
             previous, expected, inputs.inspection, ignores_lock=inputs.ignores_lock
         )
-        self._plan = plan = replace(inputs.plan, drifts=self._inspection.drifts)
+        history = inputs.plan.history.with_newest_in_cluster(self._inspection.newest_revision)
+        self._plan = plan = replace(inputs.plan, history=history, drifts=self._inspection.drifts)
         self._expected = expected
         self._hosts = plan.release.hosts - set(parked)
         in_dns = {record["name"] for record in previous.of_type(":DnsRecord")}
