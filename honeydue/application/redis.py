@@ -103,7 +103,7 @@ class Redis(pulumi.ComponentResource):
         spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
         server = apps.Deployment(
             f"{name}-server",
-            metadata={**meta, "annotations": workload_annotations(spec)},
+            metadata={**meta, "annotations": workload_annotations(spec, replicas=1)},
             spec=spec,
             # The Namespace component includes the pod's PriorityClass.
             opts=child.merge(
@@ -122,7 +122,7 @@ class Redis(pulumi.ComponentResource):
             spec = standby_deployment(args.settings, config=name_of(config), secret=name_of(secret))
             apps.Deployment(
                 f"{name}-standby",
-                metadata={**meta, "annotations": workload_annotations(spec)},
+                metadata={**meta, "annotations": workload_annotations(spec, replicas=1)},
                 spec=spec,
                 opts=child.merge(pulumi.ResourceOptions(depends_on=[serving])),
             )

@@ -44,6 +44,11 @@ SPEC_HASH: Final = "honeydue.com/spec-hash"
 CHANGED_BY: Final = "honeydue.com/revision"
 """The annotation with the release history's number for the deploy that last changed a Deployment.
 """
+DECLARED: Final = "honeydue.com/declared"
+"""The annotation that repeats a workload's `replicas` or `suspend`, as JSON.
+
+A refresh copies a manual change of those fields into Pulumi's state, but does not change this.
+"""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
 POLL_SECONDS: Final = 0.3
 DIAGNOSIS_SECONDS: Final = 3
@@ -79,11 +84,11 @@ class Steps(Protocol):
     def route(self, ingress: pulumi.Resource) -> Done: ...
 
 
-def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]]:
-    """Return a workload's annotations: a hash of its spec, and `pulumi.com/skipAwait`."""
+def workload_annotations(spec: Mapping[str, Any], **declared: int) -> dict[str, pulumi.Input[str]]:
+    """Return a workload's annotations: `SPEC_HASH`, `DECLARED` and `pulumi.com/skipAwait`."""
     resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
     digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
-    return {**SKIP_AWAIT, SPEC_HASH: digest}
+    return {**SKIP_AWAIT, SPEC_HASH: digest, DECLARED: json.dumps(declared)}
 
 
 def identity(deployment: Object) -> list[str]:

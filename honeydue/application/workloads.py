@@ -117,9 +117,11 @@ class Workloads(pulumi.ComponentResource):
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
         return pod_template(service, self._image(service), self._args.configuration.of(service))
 
-    def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
+    def _metadata(
+        self, service: Service, spec: Mapping[str, Any], **declared: int
+    ) -> ObjectMetaArgsDict:
         # `kubectl rollout history` lists the change cause beside each revision.
-        annotations = workload_annotations(spec)
+        annotations = workload_annotations(spec, **declared)
         annotations["kubernetes.io/change-cause"] = self._image(service)
         if "replicas" in spec:
             steps = self._args.steps
@@ -144,7 +146,7 @@ class Workloads(pulumi.ComponentResource):
         }
         return apps.Deployment(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service, spec),
+            metadata=self._metadata(service, spec, replicas=self._replicas(service)),
             spec=spec,
             opts=self._options(after),
         )
@@ -174,15 +176,15 @@ class Workloads(pulumi.ComponentResource):
         A `preDeploy` CronJob is always suspended. Deploys use it as the template for a one-off Job.
         """
         pod = self._pod(service)
-        is_paused = service.suspend or service.name in self._args.stopped
+        is_paused = service.suspend or service.name in self._args.stopped or not service.schedule
         return batch.CronJob(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service, pod),
+            metadata=self._metadata(service, pod, suspend=is_paused),
             spec={
                 "schedule": service.schedule or "0 0 1 1 *",
                 "time_zone": "Etc/UTC",
                 "concurrency_policy": "Forbid",
-                "suspend": is_paused or not service.schedule,
+                "suspend": is_paused,
                 "job_template": {
                     "metadata": {"labels": labels(service.name)},
                     # Do not retry before the next scheduled run: the command may not be idempotent.

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import copy
 import re
 
 import pytest
+from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.application.rollout import CHANGED_BY
+from honeydue.release.drift import detection
 from honeydue.release.planning.dangers import DangerKind, dangers
+from tests.support.fake_api import FakeApi
 from tests.support.fake_production import FakeProduction
+from tests.support.program import run
 from tests.support.releases import FIRST, End, Production, after, edited
 
 
@@ -49,3 +54,14 @@ def test_a_failed_deploy_neither_causes_nor_ends_it(end: End, newest: int, is_st
     failed = production.run(production.plan(edited(FIRST, {"release": "bbbbbbb"})), end)
     rollback = Production(failed.history.with_newest_in_cluster(newest + 1)).plan_rollback()
     assert (DangerKind.STALE_STATE in {danger.kind for danger in dangers(rollback)}) == is_stale
+
+
+def test_a_stopped_worker_is_still_drift_after_a_refresh() -> None:
+    refreshed = copy.deepcopy(vars(run().named("workloads-worker")))
+    manifest, cluster = refreshed["inputs"], FakeApi()
+    manifest["spec"]["replicas"] = 0
+    cluster.add(Deployment, "worker", metadata=manifest["metadata"], spec=manifest["spec"])
+
+    (drift,) = detection.compare(cluster, [refreshed], detection.unmodified)
+
+    assert (drift.is_manual, drift.replicas, drift.manifest["spec"]["replicas"]) == (True, 0, 1)

@@ -9,9 +9,11 @@ names, not values. Objects are handled as plain JSON because they can be of any 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final
@@ -22,7 +24,7 @@ from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
 from honeydue import suggest
-from honeydue.application.rollout import SPEC_HASH
+from honeydue.application.rollout import DECLARED, SPEC_HASH
 from honeydue.clients.kubernetes.client import (
     APPLY,
     CLIENT_NAME,
@@ -260,7 +262,7 @@ def _compare_one(
     objects: Mapping[str, Manifest],
     adjusted: Expected,
 ) -> Drift | None:
-    manifest = entry["inputs"]
+    manifest = _before_any_refresh(entry["inputs"])
     kind = manifest["kind"]
     is_patch = entry["type"].endswith("Patch")
     where = f"{collection}/{name_in(manifest)}"
@@ -278,6 +280,14 @@ def _compare_one(
         expected = response.json if response.ok else manifest
         fields[:0] = _differences(expected, live, whole=response.ok)
     return Drift(kind, where, manifest, live, fields, is_whole, entry["urn"]) if fields else None
+
+
+def _before_any_refresh(manifest: Manifest) -> Manifest:
+    """Return a workload's manifest with the `replicas` or `suspend` that the release has."""
+    with suppress(LookupError, TypeError, ValueError):  # Other objects have no such annotation.
+        declared = json.loads(manifest["metadata"]["annotations"][DECLARED])
+        return manifest | {"spec": manifest["spec"] | declared}
+    return manifest
 
 
 def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Response:
