@@ -16,7 +16,7 @@ from dataclasses import replace
 from functools import cached_property, partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from pulumi import RunError, log
 from pulumi.automation import errors, events
@@ -24,6 +24,7 @@ from pulumi.automation import errors, events
 from honeydue import fast_imports
 from honeydue.clients.pulumi import state
 from honeydue.errors import OpsError
+from honeydue.local import processes
 from honeydue.local.local_files import save_file
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.store import read_history
@@ -35,6 +36,8 @@ from ops.terminal import has_colors
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
 OnEvent = Callable[[events.EngineEvent], None]
+CANCEL_SECONDS: Final = 1.0
+"""How long Pulumi may take to report a signal that was sent to our whole process group."""
 
 
 class Engine:
@@ -200,8 +203,11 @@ class Engine:
         self, run: Callable[..., Any], on_event: OnEvent | None, *, quiet: bool, **options: Any
     ) -> Any:
         diagnostics: list[events.DiagnosticEvent] = []
+        is_stopping = threading.Event()
 
         def watch(event: events.EngineEvent) -> None:
+            if event.stdout_event and "cancelling" in event.stdout_event.message:
+                is_stopping.set()
             if diagnostic := event.diagnostic_event:
                 diagnostics.append(diagnostic)
                 if quiet and diagnostic.severity == "warning":
@@ -216,7 +222,7 @@ class Engine:
             show = self._write_to_log
             color = "never"
             wait = waiting_for("pulumi")
-        with explained(self._cli.full_name), wait, _deferred_interrupts():
+        with explained(self._cli.full_name), wait, _deferred_interrupts(is_stopping):
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
             except errors.CommandError as error:
@@ -305,21 +311,33 @@ def variables(**values: str) -> Iterator[None]:
                 os.environ[name] = value
 
 
+def _interrupt_pulumi(is_stopping: threading.Event) -> None:
+    """Send Ctrl-C to our Pulumi, unless it is stopping. A second signal would abandon its work."""
+    # The Automation API does not expose its process, which may not have started yet. Only its
+    # updates, previews and refreshes have the option --exec-kind.
+    ours = ("-P", str(os.getpid()), "-f", "exec-kind")
+    while not is_stopping.wait(CANCEL_SECONDS):
+        if processes.run("pkill", "-INT", *ours).returncode == 0:
+            return
+
+
 @contextmanager
-def _deferred_interrupts() -> Iterator[None]:
+def _deferred_interrupts(is_stopping: threading.Event) -> Iterator[None]:
     """Defer SIGINT and SIGTERM until Pulumi has exited, and ignore SIGHUP.
 
-    The terminal also sends Ctrl-C to Pulumi, which then finishes its pending operations. Exiting
-    earlier would leave resources untracked. Pulumi inherits the ignored SIGHUP, so closing the
-    terminal stops neither process.
+    The terminal also sends Ctrl-C to Pulumi, which then finishes its pending operations, and we
+    pass SIGTERM on. Exiting earlier would leave resources untracked. Pulumi inherits the ignored
+    SIGHUP, so closing the terminal stops neither process.
     """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
     interrupted = False
 
-    def remember(_number: int, _frame: object) -> None:
+    def remember(number: int, _frame: object) -> None:
         nonlocal interrupted
+        if number == signal.SIGTERM and not interrupted:
+            threading.Thread(target=_interrupt_pulumi, args=(is_stopping,), daemon=True).start()
         interrupted = True
         with suppress(OSError):
             os.write(2, b"\nWaiting for Pulumi to finish its pending operations.\n")
@@ -332,6 +350,7 @@ def _deferred_interrupts() -> Iterator[None]:
     try:
         yield
     finally:
+        is_stopping.set()
         for number, handler in before.items():
             signal.signal(number, handler)
         if interrupted:

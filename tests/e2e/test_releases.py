@@ -6,9 +6,7 @@ releases follow, and the operator pastes the advice that each one prints.
 
 from __future__ import annotations
 
-import os
 import re
-import signal
 from typing import Final
 
 import pytest
@@ -82,7 +80,7 @@ def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Opera
         if versions.has_the_previous_version():  # Otherwise this is the first `ops deploy`.
             terminal.wait_for("skipped, because only")
         terminal.wait_for("Readiness probe failed")
-        os.killpg(terminal.process.pid, signal.SIGINT)
+        terminal.process.terminate()  # It must pass that on to Pulumi, as Ctrl-C.
         text = terminal.wait_for_exit()
         assert terminal.process.wait() == 130
     paste(operator, r"fix: (ops [\w -]+)", text)
