@@ -15,6 +15,7 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes.client import Kubernetes
+from honeydue.local.waiting import wait_until
 from rehearsal.home import Home
 from rehearsal.plugins.server import start
 from rehearsal.tools import pulumi
@@ -140,8 +141,12 @@ def test_skip_await_succeeds_although_no_pod_starts(project: Project) -> None:
     assert "skipped" in json.dumps(project.recorded()["inputs"])
 
 
+def test_a_replacement_adopts_the_object_and_then_deletes_it(project: Project) -> None:
+    project.run(*UP, "--replace", "**::trial")
+    assert not wait_until(lambda: ["it exists"] if project.live() else [], 60)
+
+
 def test_an_update_of_a_missing_object_fails_already_in_the_preview(project: Project) -> None:
-    project.cluster.delete(Deployment, "trial", "default")
     project.declare("missing")
     assert "not found" in project.run("preview", succeeds=False)
     assert "not found" in project.run(*UP, succeeds=False)
