@@ -94,7 +94,7 @@ class CloudflareProvider(Provider):
     resources: ClassVar = {
         "DnsRecord": CloudflareObject(
             "/zones/{zoneId}/dns_records",
-            changes={"name", "content", "proxied", "ttl", "comment"},
+            changes={"name", "content", "proxied", "ttl", "comment", "priority"},
             replaces={"zoneId", "type"},
         ),
         "ZoneSetting": Setting(

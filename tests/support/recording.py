@@ -145,6 +145,11 @@ class _Monitor(mocks.MockMonitor):
         response = dict(self._call(request.tok, arguments))
         return resource_pb2.ResourceInvokeResponse(**{"return": _struct(response)})
 
+    def ReadResource(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
+        found = self._call(request.type, json_format.MessageToDict(request.properties))
+        urn = self.make_urn(request.parent, request.type, request.name)
+        return resource_pb2.ReadResourceResponse(urn=urn, properties=_struct(dict(found)))
+
     def RegisterResource(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
         urn = self.make_urn(request.parent, request.type, request.name)
         if request.type == "pulumi:pulumi:Stack":

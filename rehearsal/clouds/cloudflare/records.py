@@ -17,6 +17,7 @@ AUTOMATIC: Final = 1  # the ttl that means "automatic", and the only one of a pr
 LONGEST_COMMENT: Final = 100  # characters, on the Free plan
 ADDRESSES: Final = {"A": (4, "9005"), "AAAA": (6, "9006")}
 """Record type → its IP version and the error code for an invalid address."""
+TEXTS: Final = ("CNAME", "MX", "TXT")
 
 
 class Fields(TypedDict, total=False):
@@ -24,6 +25,7 @@ class Fields(TypedDict, total=False):
     type: Required[str]
     ttl: Required[int | float]
     content: str
+    priority: int | float | None
     proxied: bool | None
     comment: str | None
 
@@ -35,7 +37,7 @@ class Patch(Fields):
 # Fields that are read-only or belong to other record types. The official provider may send them,
 # mostly as null.
 _IGNORED: Final = {
-    *("priority", "tags", "private_routing", "settings", "data"),
+    *("tags", "private_routing", "settings", "data"),
     *("id", "zone_id", "zone_name", "proxiable", "meta", "created_on", "modified_on"),
     *("comment_modified_on", "tags_modified_on"),
 }
@@ -56,10 +58,14 @@ def normalise(body: Mapping[str, Any], zone: str) -> Record:
     if len(body.get("comment") or "") > LONGEST_COMMENT:
         message = f"The comment is longer than the quota of {LONGEST_COMMENT} characters."
         raise Refusal(400, "9301", message)
+    priority = {"priority": body.get("priority")} if type_ == "MX" else {}
+    if None in priority.values():
+        raise invalid_inputs({"priority": "is required"})
     return {
+        **priority,
         "name": full_name(body["name"], zone),
         "type": type_,
-        "content": body["content"] if type_ == "CNAME" else _address(type_, body["content"]),
+        "content": body["content"] if type_ in TEXTS else _address(type_, body["content"]),
         "proxied": proxied,
         "ttl": AUTOMATIC if proxied else int(ttl),
         "proxiable": True,
