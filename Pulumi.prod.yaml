@@ -14,8 +14,8 @@ config:
       port: 8000
       hosts: [api, "@"] # "@" is the domain itself
       healthcheck: /api/health/
-      # Deploys are verified with a path that uses the database and needs no login. `ops init` asks.
-      # smokeTest: [/api/version/]
+      # Deploys are verified with paths that use the database. `ops init` asks for the first.
+      # smokeTest: [/api/version/, { path: /api/tasks/, login: true }]
       secrets: all
       calls: [redis]
       cpu: 250m

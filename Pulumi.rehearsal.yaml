@@ -15,7 +15,8 @@ config:
       port: 8000
       hosts: [api, "@"] # "@" is the domain itself
       healthcheck: /api/health/
-      smokeTest: [/api/database] # a release that fails this request is rejected
+      # A release that fails one of these requests is rejected.
+      smokeTest: [/api/database, { path: /api/me, login: true }]
       secrets: all
       calls: [redis]
       cpu: 250m
@@ -39,6 +40,8 @@ config:
       writable: [/app/.next/cache]
 
   honeydue:verifySeconds: "5" # Production observes new pods for 60 seconds.
+  honeydue:smokeTestHeader: # Authorization: Token rehearsal-token
+    secure: v1:NXA+uSYzW/tlj3Pq:i73Fk4s/xS77bcmdLdn0TToVTKCc+K1cYs/f3IBx8dzr/Z75gvOIc4QBYcMrSSa6t2SypA==
 
   honeydue:hcloudToken:
     secure: v1:luG9jXyb97v2WJAe:JTKYm2cxFdP8VnLzpQmF8IxrLjLBQWTO40YpiqmgerBaNv37SPBexY+SEjuQrWD9MrLPAcD//I6XUpG0BXXqu9GGU/0rAd5O8EYEfkFO21k=
@@ -79,7 +82,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
-  honeydue:release: "6276c3e"
+  honeydue:release: "dc84fc8"
   honeydue:app:
     path: .rehearsal/app
 

@@ -146,6 +146,8 @@ class Copy:
             if "secure" in section:  # Decrypting it would need the real stack's passphrase.
                 section.update(self._sample["honeydue:hcloudToken"])
         config.update({name: self._sample[name] for name in _ACCOUNTS})
+        if "honeydue:smokeTestHeader" in config:
+            config["honeydue:smokeTestHeader"] = self._sample["honeydue:smokeTestHeader"]
         if isinstance(config.get("honeydue:alerts"), dict):
             config["honeydue:alerts"] = self._sample["honeydue:alerts"]
             self.replaced["Alerts"] = "a fake Healthchecks: python -m rehearsal alerts"

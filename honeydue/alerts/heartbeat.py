@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import asdict, dataclass
 from importlib.resources import files
 from pathlib import Path
 from typing import Final
@@ -138,7 +138,10 @@ def _pod(
     }
     code = {_key(path): _read(path) for path in SOURCES}
     code_name = f"{name}-code-{content_hash(code)}"
-    data = {variable: manifests.encoded(url) for variable, url in urls.items()}
+    secrets = dict(urls)
+    if args.settings.login_header:
+        secrets["LOGIN_HEADER"] = args.settings.login_header
+    data = {variable: manifests.encoded(value) for variable, value in secrets.items()}
     dependencies = [
         networking.NetworkPolicy(name, metadata=metadata, spec=heartbeat_policy(ports), opts=opts),
         core.Secret(name, metadata=metadata, data=data, opts=opts),
@@ -155,8 +158,8 @@ def _pod(
             "template": {
                 "metadata": {
                     "labels": manifests.labels(HEARTBEAT),
-                    # New URLs restart the pod. They are random, so this hash reveals nothing.
-                    "annotations": {"honeydue.com/urls": content_hash(urls)},
+                    # New secrets restart the pod. The URLs are random, so this reveals nothing.
+                    "annotations": {"honeydue.com/urls": content_hash(secrets)},
                 },
                 "spec": _pod_spec(code_name, config, args.settings.stack),
             },
@@ -176,7 +179,8 @@ def _read(path: str) -> str:
 
 def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
     settings = args.settings
-    checks = smoke_test.checks(settings.services)
+    hosts = set(settings.hosts) - set(args.parked)
+    checks = smoke_test.checks(settings.services, hosts)
     has_redis = services.has_redis(settings.services)
     deployments = [name for name, service in settings.services.items() if not service.schedule]
     if has_redis:
@@ -185,11 +189,19 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
         cluster=settings.cluster.name,
         stack=settings.stack,
         nodes=[node.name for node in settings.cluster.nodes],
-        hosts=sorted(set(settings.hosts) - set(args.parked)),
+        hosts=sorted(hosts),
         deployments=sorted(deployments),
-        urls=sorted(
-            astuple(check) for check in checks if urlsplit(check.url).hostname not in args.parked
-        ),
+        urls=[
+            {
+                "service": check.service_name,
+                "url": check.url,
+                "expected": list(check.expected),
+                "password": check.needs_a_password,
+                "is_required": check.is_required,
+                "logs_in": check.logs_in,
+            }
+            for check in sorted(checks, key=lambda check: check.url)
+        ],
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
         has_redis_standby=settings.has_redis_standby,
         expiries=list(expiries(settings.config, kubeconfigs, suggest.Shell(settings.stack))),

@@ -5,8 +5,8 @@ Once a minute (a "round"), it evaluates the rules in health/ and reports to Heal
     python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
 
 It runs in the official Python image, so it can import only the standard library and the files in
-`heartbeat.SOURCES`. It reads the variables CONFIG (a `Config` as JSON), URGENT_URL and WARNING_URL.
-Each round logs one line of JSON, which `ops status` reads.
+`heartbeat.SOURCES`. It reads the variables CONFIG (a `Config` as JSON), URGENT_URL, WARNING_URL
+and LOGIN_HEADER. Each round logs one line of JSON, which `ops status` reads.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
 from honeydue import health, suggest
-from honeydue.health import Json, Problem, requests
+from honeydue.health import Json, Problem, requests, urls
 
 INTERVAL_SECONDS: Final = 60
 CONFIRMATIONS: Final = 3
@@ -62,7 +62,7 @@ class Config:
     hosts: Sequence[str] = ()
     """The hostnames that have a DNS record for each node."""
     deployments: Sequence[str]
-    urls: Sequence[tuple[str, str, Sequence[int], bool, bool]]
+    urls: Sequence[Mapping[str, Any]]
     """The public URLs to check, each as the arguments of `check_url`."""
     redis: tuple[str, int] | None
     has_redis_standby: bool = False
@@ -191,10 +191,10 @@ class Monitor:
 
     def _urls(self, _: datetime) -> Iterable[Problem]:
         with ThreadPoolExecutor(len(self._config.urls) or 1) as pool:
-            problems = pool.map(lambda check: check_url(*check), self._config.urls)
+            problems = pool.map(lambda check: check_url(**check), self._config.urls)
         return [problem for problem in problems if problem]
 
-    def _requests(self, _: datetime) -> Iterator[Problem]:
+    def _requests(self, now: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
         logged: list[requests.Request] = []
         ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
@@ -203,7 +203,7 @@ class Monitor:
         for name in ready:
             try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
-                logged += requests.read_access_log(log)
+                logged += requests.of_users(requests.read_access_log(log))
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
                 yield _failed_check(name, _reason(error))
         pods = self._pods()
@@ -212,10 +212,10 @@ class Monitor:
             own = requests.served_by(own_pods, logged)
             own = requests.with_long_polls(own, requests.long_polls(own))
             cause = f"in the last five minutes, {requests.describe(own)}"
-            if requests.users_get_errors(own):
+            if requests.users_get_errors(own, now):
                 yield _service_problem(name, "users get errors", cause)
-            elif requests.has_errors(own):
-                yield Problem(name, requests.symptom(own), cause, suggest.ops("logs traefik"))
+            elif requests.has_errors(own, now):
+                yield Problem(name, requests.symptom(own, now), cause, suggest.ops("logs traefik"))
 
     def _killed_pods(self, now: datetime) -> Iterable[Problem]:
         return health.resource_warnings(self._list(f"/api/v1/{_APPLICATION}/pods").values(), now)
@@ -285,19 +285,30 @@ class _Redirects(request.HTTPRedirectHandler):
 
     def redirect_request(self, req: Any, fp: Any, code: int, *rest: Any, **named: Any) -> Any:
         redirected = super().redirect_request(req, fp, code, *rest, **named)
+        if redirected:  # urllib drops the Content-Type, which marks our requests.
+            redirected.add_header("Content-Type", req.get_header("Content-type"))
         self.first = self.first or code
         self.target = redirected.full_url if redirected else ""
         return redirected if self._follows else None
 
 
 def check_url(
-    service: str, url: str, expected: Sequence[int], password: bool, is_required: bool = False
+    service: str,
+    url: str,
+    expected: Sequence[int],
+    password: bool,
+    *,
+    is_required: bool = False,
+    logs_in: bool = False,
 ) -> Problem | None:
     """Request a public URL through Cloudflare, as a user would. See `urls.UrlCheck`."""
     redirects = _Redirects(follows=not is_required)
     opener = request.build_opener(redirects, request.HTTPCookieProcessor())
+    login = os.environ.get("LOGIN_HEADER", "") if logs_in else ""
+    headers = _USER_AGENT | urls.request_headers(login)
+    get = request.Request(urls.uncached(url) if is_required else url, headers=headers)
     try:
-        response = opener.open(request.Request(url, headers=_USER_AGENT), timeout=TIMEOUT_SECONDS)
+        response = opener.open(get, timeout=TIMEOUT_SECONDS)
     except HTTPError as error:
         response = error
     except (OSError, HTTPException) as error:
@@ -314,6 +325,11 @@ def check_url(
             return None
         fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
         return Problem(url, "not checked", blocked, fix, hides=url)
+    cache_status = response.headers.get("cf-cache-status", "")
+    reason = urls.inconclusive(status, cache_status, may_have_expired=logs_in)
+    if is_required and reason:
+        fix = urls.login_fix() if reason == urls.LOGIN_REJECTED else suggest.ops("status")
+        return Problem(url, "not checked", reason, fix, hides=url)
     failure = health.url_failure(redirects.first or status, status, expected, password)
     return _service_problem(service, "fails", failure, about=url) if failure else None
 

@@ -74,6 +74,16 @@ class Configuration(pulumi.ComponentResource):
                 data={".dockerconfigjson": encoded(credentials.docker_config)},
                 opts=in_namespace,
             )
+        if settings.login_header:
+            # No pod reads it. Pods may log the token, and `masking` hides this namespace's Secrets.
+            words = settings.login_header.partition(":")[2].replace(";", " ").split()
+            tokens = [word.rstrip("=").rpartition("=")[2] for word in words]
+            core.Secret(
+                f"{name}-smoke-test",
+                metadata=metadata("smoke-test", args.namespace.namespace, "configuration"),
+                data={"tokens": encoded("\n".join(tokens))},
+                opts=in_namespace,
+            )
         self.register_outputs({})
 
     def of(self, service: Service) -> PodConfiguration:

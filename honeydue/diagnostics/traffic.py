@@ -32,6 +32,8 @@ class AccessLog(NamedTuple):
     requests: list[Request]
     is_complete: bool
     is_readable: bool = True
+    own: Sequence[Request] = ()
+    """Our own checks, which are not in `requests`."""
 
 
 @waiting_for("the cluster")
@@ -50,7 +52,8 @@ def read(cluster: Cluster, seconds: float) -> AccessLog:
     responses = map_concurrently(partial(cluster.try_request, "GET"), paths)
     logs = [response.text for response in responses if response.ok]
     logged = [request for log in logs for request in requests.read_access_log(log)]
-    return AccessLog(logged, 0 < len(logs) == len(responses), bool(logs))
+    own = [request for request in logged if request.mark]
+    return AccessLog(requests.of_users(logged), 0 < len(logs) == len(responses), bool(logs), own)
 
 
 def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:

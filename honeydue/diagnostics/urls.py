@@ -13,13 +13,14 @@ import ssl
 import time
 from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import httpx
 
 from honeydue import health
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
+from honeydue.health.urls import inconclusive, rejects_login, request_headers, uncached
 from honeydue.local.waiting import waiting_for
 
 TIMEOUT_SECONDS: Final = 30.0
@@ -41,6 +42,21 @@ class UrlCheck:
     needs_a_password: bool = False
     is_required: bool = False
     """True for a `smokeTest` path, which must itself return 2xx. Other URLs may redirect."""
+    logs_in: bool = False
+    header: str = field(default="", repr=False)
+    """The secret with which a required request logs in, as `Name: value`."""
+    login_must_work: bool = False
+    """True if a rejected login is the release's fault, because the header has just worked."""
+    interval: float = 0
+    """The seconds between requests that its `rateLimit` middleware allows."""
+    mark: str = "1"
+
+    def inconclusive(self, status: int, cache_status: str = "") -> str:
+        """Return why this response proves nothing, or ""."""
+        if not self.is_required:
+            return ""
+        may_have_expired = self.logs_in and not self.login_must_work
+        return inconclusive(status, cache_status, may_have_expired=may_have_expired)
 
 
 @dataclass(frozen=True)
@@ -56,6 +72,8 @@ class UrlResult:
     """Why the request was stopped on its way to a pod. That does not imply an outage."""
     by_middleware: bool = False  # True if a middleware returned this status on purpose
     connected: bool = True  # False if this machine could not connect to the host
+    is_required: bool = False
+    rejects_login: bool = False
 
     @property
     def reached_cluster(self) -> bool:
@@ -96,34 +114,33 @@ def client() -> httpx.Client:
 def _request(url_check: UrlCheck) -> UrlResult:
     began = time.monotonic()
     responses: list[httpx.Response] = []
+    is_required = url_check.is_required
+    result = UrlResult(url_check.service_name, url_check.url, 0, 0, is_required=is_required)
     try:
         with client() as user:
             user.event_hooks["response"].append(responses.append)
-            response = user.get(url_check.url, follow_redirects=not url_check.is_required)
+            response = user.get(
+                uncached(url_check.url) if is_required else url_check.url,
+                headers=request_headers(url_check.header, url_check.mark),
+                follow_redirects=not is_required,
+            )
     except httpx.HTTPError as error:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
         cause = _cause(error, is_redirected=bool(responses))
-        return UrlResult(
-            url_check.service_name,
-            url_check.url,
-            0,
-            time.monotonic() - began,
-            cause,
-            connected=connected,
-        )
-    result = UrlResult(
-        url_check.service_name, url_check.url, response.status_code, time.monotonic() - began
-    )
-    first = responses[0].status_code
-    if blocked := stopped_by_cloudflare(response):
+        return replace(result, seconds=time.monotonic() - began, error=cause, connected=connected)
+    result = replace(result, status=response.status_code, seconds=time.monotonic() - began)
+    first, cache_status = responses[0].status_code, response.headers.get("cf-cache-status", "")
+    if blocked := stopped_by_cloudflare(response) or url_check.inconclusive(first, cache_status):
         return replace(result, blocked=blocked)
     failure = health.url_failure(
         first, result.status, url_check.expected, url_check.needs_a_password
     )
     if failure or response.is_success:
-        return replace(result, error=failure)
-    if url_check.is_required:
+        return replace(
+            result, error=failure, rejects_login=url_check.logs_in and rejects_login(first)
+        )
+    if is_required:
         result = replace(result, blocked=f"a Traefik middleware may have returned its {first}")
     return replace(result, status=first, by_middleware=True)
 

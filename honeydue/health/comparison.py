@@ -84,8 +84,6 @@ class Baseline:
     logged: Sequence[Request] = ()
     earlier: Counts | None = None
     """The failures before an unfinished deploy that may have caused those in `logged`."""
-    failing_paths: Collection[str] = ()
-    """The paths at which our own requests already failed. We keep requesting them."""
 
     @cached_property
     def long_polls(self) -> set[str]:
@@ -93,7 +91,7 @@ class Baseline:
 
     @cached_property
     def requests(self) -> list[Request]:
-        return with_long_polls(self._relevant(self.logged), self.long_polls)
+        return with_long_polls(self.logged, self.long_polls)
 
     @property
     def failures(self) -> Counts:
@@ -103,10 +101,7 @@ class Baseline:
         """Return True if the alert's rule holds for these requests, and did not hold before."""
         if users_get_errors(self.requests) and (self.earlier is None or self.earlier.is_alarming):
             return False
-        return users_get_errors(self._relevant(requests))
-
-    def _relevant(self, requests: Collection[Request]) -> list[Request]:
-        return [request for request in requests if request.path not in self.failing_paths]
+        return users_get_errors(requests)
 
 
 @dataclass(frozen=True, kw_only=True)

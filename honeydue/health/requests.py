@@ -18,6 +18,7 @@ from typing import Final, Literal, NamedTuple
 
 from honeydue.health.objects import Json, created
 from honeydue.health.pods import without_ended
+from honeydue.health.urls import OWN_REQUEST
 
 SLOW_SECONDS: Final = 2
 GIVE_UP_SECONDS: Final = 4
@@ -64,6 +65,7 @@ class Request:
     was_cancelled: bool = False
     status: int = 200
     client: str = ""  # an IPv4 address, or an IPv6 /64
+    mark: str = ""  # what identifies one of our own checks; empty for a user's request
 
     @cached_property
     def ended(self) -> datetime:
@@ -103,7 +105,13 @@ def read_access_log(log: str) -> Iterator[Request]:
                     was_cancelled=_was_cancelled(entry),
                     status=entry["DownstreamStatus"],
                     client=_client(entry),
+                    mark=entry.get("request_Content-Type", "").partition(OWN_REQUEST)[2],
                 )
+
+
+def of_users(requests: Iterable[Request]) -> list[Request]:
+    """Omit our own checks, which would dilute the users' failures."""
+    return [request for request in requests if not request.mark]
 
 
 def client_address(entry: Json) -> str:
@@ -254,7 +262,7 @@ class Counts(NamedTuple):
 def describe(requests: Collection[Request]) -> str:
     """Say what was seen, such as `214 requests: 0 failed, 2 slow`."""
     if not requests:
-        return "no completed requests"
+        return "no completed user requests"
     counts = Counter(request.outcome for request in requests)
     total = "1 request" if len(requests) == 1 else f"{len(requests):,} requests"
     refused = f", {counts['refused']:,} refused" if counts["refused"] else ""
@@ -268,20 +276,26 @@ def without_the_worst_client(requests: Collection[Request]) -> list[Request]:
     return [request for request in requests if request.client != worst]
 
 
-def has_errors(requests: Collection[Request]) -> bool:
-    """Return True if at least 5 requests and 5 % have failed, and the latest ones still do."""
-    return Counts.of(requests).is_alarming and _still_fail(requests, requests)
+def has_errors(requests: Collection[Request], now: datetime | None = None) -> bool:
+    """Return True if at least 5 requests and 5 % have failed, and those just before `now` still do.
+
+    By default, that is the time of the last request.
+    """
+    return Counts.of(requests).is_alarming and _still_fail(requests, now or _end_of(requests))
 
 
-def users_get_errors(requests: Collection[Request]) -> bool:
+def users_get_errors(requests: Collection[Request], now: datetime | None = None) -> bool:
     """Return `has_errors` without the worst client. Deploys, status and the alert all use this."""
     others = without_the_worst_client(requests)
-    return Counts.of(others).is_alarming and _still_fail(others, requests)
+    return bool(others) and has_errors(others, now or _end_of(requests))
 
 
-def _still_fail(requests: Iterable[Request], log: Iterable[Request]) -> bool:
-    since = max(request.ended for request in log) - _RECENT
-    recent = [request for request in requests if request.ended > since]
+def _end_of(requests: Iterable[Request]) -> datetime:
+    return max(request.ended for request in requests)
+
+
+def _still_fail(requests: Iterable[Request], now: datetime) -> bool:
+    recent = [request for request in requests if request.ended > now - _RECENT]
     return Counts.of(recent).rate >= _MAX_ERROR_RATE
 
 
@@ -292,11 +306,11 @@ def most_are(outcome: Outcome, requests: Collection[Request]) -> bool:
     return counts.affected >= _MIN_AFFECTED and counts.rate > 0.5
 
 
-def symptom(requests: Collection[Request]) -> str:
+def symptom(requests: Collection[Request], now: datetime | None = None) -> str:
     """Describe what is wrong, or return "". Anything but `users_get_errors` is only a warning."""
-    if users_get_errors(requests):
+    if users_get_errors(requests, now):
         return "users get errors"
-    if has_errors(requests):
+    if has_errors(requests, now):
         return "one client gets errors"
     for outcome in ("slow", "refused"):
         if most_are(outcome, requests):

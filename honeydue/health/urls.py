@@ -3,13 +3,23 @@
 from __future__ import annotations
 
 import re
+import secrets
 from collections.abc import Collection, Container, Mapping
 from typing import Final
+
+from honeydue import suggest
 
 OPEN: Final = "it responds without the password that its service requires"
 BEHIND_ACCESS: Final = (
     "Cloudflare Access requires a login: this address is not in honeydue:operator.apiCidrs"
 )
+LOGIN_HEADER: Final = "honeydue:smokeTestHeader"
+LOGIN_REJECTED: Final = f"the login was rejected, so {LOGIN_HEADER} is not set or has expired"
+OWN_REQUEST: Final = "application/json; honeydue-check="
+"""The Content-Type that marks our own requests, because Traefik already logs that header.
+
+A stranger who copies it hides only their own requests.
+"""
 _STATUSES: Final[Mapping[int, str]] = {
     404: "no Ingress matches this host, or the path has changed",
     502: "Traefik received no response from the pod",
@@ -23,6 +33,38 @@ _STATUSES: Final[Mapping[int, str]] = {
     526: "Cloudflare does not accept the nodes' certificate",
     530: "Cloudflare has no DNS record for this host",
 }
+
+
+def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
+    """Return the headers of a check. `login` is `Name: value`, and `mark` appears in the log."""
+    headers = {"Content-Type": OWN_REQUEST + mark, "Cache-Control": "no-cache"}
+    if login:
+        name, _, value = login.partition(":")
+        headers[name] = value.strip()
+    return headers
+
+
+def uncached(url: str) -> str:
+    """Add a random parameter to the URL, because Cloudflare ignores a client's Cache-Control."""
+    return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
+
+
+def inconclusive(status: int, cache_status: str = "", *, may_have_expired: bool) -> str:
+    """Return why the response to a required request says nothing about the release, or ""."""
+    if cache_status in ("HIT", "STALE", "UPDATING"):
+        return "Cloudflare served it from its cache; exclude the path from your cache rules"
+    if status == 429:
+        return "a rate limit stopped the request"
+    return LOGIN_REJECTED if may_have_expired and rejects_login(status) else ""
+
+
+def rejects_login(status: int) -> bool:
+    return status in (401, 403) or 300 <= status < 400  # A site redirects to its login page.
+
+
+def login_fix() -> str:
+    set_header = suggest.pulumi(f"config set --secret {LOGIN_HEADER}")
+    return f"{set_header} && {suggest.ops('deploy --settings-only')}"
 
 
 def url_failure(first: int, last: int, expected: Collection[int], needs_a_password: bool) -> str:

@@ -387,7 +387,9 @@ class CheckHealth(Step):
     def run(self, context: Context) -> None:
         stack = context.stack
         context.clock.say_once("checking the public URLs")
-        results = smoke_test.check_urls(self.settings.services, timeout=_TIMEOUT_SECONDS)
+        results = smoke_test.check_urls(
+            self.settings.services, self.settings.login_header, _TIMEOUT_SECONDS
+        )
         say(url_table(results))
         if self.has_new_kubeconfig:
             say(f"Your kubeconfig is out of date. To get the new one: {suggest.make('kubeconfig')}")

@@ -183,6 +183,6 @@ def _still_failing(stack: Stack, before: History, after: History) -> Sequence[st
         return after.revisions[-1].failing_services + after.revisions[-1].failing_urls
     return [
         response.url
-        for response in smoke_test.check_urls(stack.services_of(after))
+        for response in smoke_test.check_urls(stack.services_of(after), after.login_header)
         if response.error
     ]

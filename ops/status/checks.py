@@ -34,6 +34,7 @@ from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
+from honeydue.health.urls import LOGIN_REJECTED, login_fix
 from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
@@ -196,16 +197,17 @@ def _database(snapshot: Snapshot) -> Iterator[Line]:
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
     for result in snapshot.url_results:
         if result.blocked:
-            yield Finding(result.url, "not checked", "", result.blocked, "", critical=False)
+            fix = login_fix() if result.blocked == LOGIN_REJECTED else ""
+            yield Finding(result.url, "not checked", "", result.blocked, fix, critical=False)
         elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"
             fix = "open the URL from another network, such as on your phone"
             yield Finding(result.url, "no response", result.error, cause, fix)
         elif result.error:
             by_pod = result.reached_cluster and result.status != 404
-            finding = Finding(
-                result.url, "fails", "", result.error, "", service=result.service_name
-            )
+            name = result.service_name
+            detail = f"honeydue:services.{name}.smokeTest requires it" if result.is_required else ""
+            finding = Finding(result.url, "fails", detail, result.error, "", service=name)
             yield replace(finding, kind=Kind.RELEASE if by_pod else Kind.ROUTE)
 
 
@@ -292,7 +294,7 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
-    logged, is_complete, _ = traffic.read(cluster, 5 * 60)
+    logged, is_complete, *_ = traffic.read(cluster, 5 * 60)
     if not is_complete and any(service.hosts for service in snapshot.services.values()):
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
@@ -313,9 +315,10 @@ def _failing_service(
     pods = [pod for pod in snapshot.objects.pods if label(pod) == name and not is_terminating(pod)]
     own = traffic.served_by(pods, logged)
     cause = f"in the last five minutes, {requests.describe(own)}"
-    if requests.users_get_errors(own):
+    now = datetime.now(UTC)
+    if requests.users_get_errors(own, now):
         yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
-    elif symptom := requests.symptom(own):
+    elif symptom := requests.symptom(own, now):
         fix = f"to see them: {suggest.ops('logs traefik')}"
         yield Finding(name, symptom, "", cause, fix, critical=False)
 

@@ -98,7 +98,9 @@ def take_snapshot(stack: Stack) -> Snapshot:
             history = pool.submit(stack.backend.updates, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
-        url_results = pool.submit(smoke_test.check_urls, snapshot.services)
+        url_results = pool.submit(
+            smoke_test.check_urls, snapshot.services, snapshot.history.login_header
+        )
         if snapshot.state:
             snapshot.survey = take_survey(stack)
             if snapshot.survey.hetzner_error:

@@ -20,13 +20,21 @@ KINDS: Final[Mapping[str, str]] = {
     "never-ready": "the readiness probe always returns 503",
     "answers-500": "every path except the health check and the home page returns 500",
     "answers-401": "every path except the health check and the home page returns 401",
+    "fails-logged-in": "every request with an Authorization header returns 500",
     "redirects": "every path except the health check and the home page redirects to the home page",
     "hangs": "every path except the health check and the home page never responds",
     "slow": "the startup probe fails for the given number of seconds, and each Job takes that long",
     "job-fails": "the service's Jobs, such as its migration, exit with code 1",
 }
 HANGS: Final = -1
-STATUSES: Final = {"answers-500": 500, "answers-401": 401, "redirects": 302, "hangs": HANGS}
+FAILS_LOGGED_IN: Final = -2
+STATUSES: Final = {
+    "answers-500": 500,
+    "answers-401": 401,
+    "redirects": 302,
+    "hangs": HANGS,
+    "fails-logged-in": FAILS_LOGGED_IN,
+}
 """What the faults that only requests can reveal respond with."""
 
 

@@ -133,7 +133,7 @@ spec:
           image: fluent/fluent-bit:3.2
           env: [{ name: SECRET_KEY, value: the-key-of-the-sidecar }]
         - name: main
-          image: gitea.honeydue.test/admin/honeydue-worker:6276c3e
+          image: gitea.honeydue.test/admin/honeydue-worker:dc84fc8
           livenessProbe: { httpGet: { path: /health, port: 6060 } }
           securityContext: { readOnlyRootFilesystem: true, runAsUser: 1000 }
           envFrom: [{ configMapRef: { name: honeydue-config } }]
@@ -156,7 +156,7 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: admin
-          image: gitea.honeydue.test/admin/honeydue-admin:6276c3e
+          image: gitea.honeydue.test/admin/honeydue-admin:dc84fc8
           env: [{ name: NEXT_PUBLIC_API_URL, value: "https://api.honeydue.test" }]
 ---
 apiVersion: apps/v1

@@ -15,10 +15,12 @@ from socketserver import ThreadingTCPServer
 from typing import Final
 
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint
-from rehearsal.kubelet.failures import HANGS
+from rehearsal.kubelet.failures import FAILS_LOGGED_IN, HANGS
 from rehearsal.kubelet.network import splice
 
 CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
+LOGIN_PATH: Final = "/api/me"
+LOGIN: Final = "Token rehearsal-token"  # as in rehearsal/app/api/main.go
 
 
 class Pods(ThreadingTCPServer):
@@ -68,10 +70,20 @@ class _Connection(BaseHTTPRequestHandler):
         address, port = struct.unpack("!4x4sH", self.rfile.read(10))  # to an IPv4 address
         return socket.inet_ntoa(address), port
 
+    def _status(self) -> int:
+        path, login = self.path.partition("?")[0], self.headers.get("Authorization")
+        if path in ("/", "/api/health/"):
+            return 200
+        if path == LOGIN_PATH and login != LOGIN:
+            return 401
+        if self.pod.fake_status == FAILS_LOGGED_IN:
+            return 500 if login else 200
+        return self.pod.fake_status
+
     def respond(self) -> None:
         """Respond to an HTTP request for a simulated pod with the pod's name and image as JSON."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        status = 200 if self.path in ("/", "/api/health/") else self.pod.fake_status
+        status = self._status()
         if status == HANGS:
             self.rfile.read()  # until Traefik gives up
             return

@@ -59,6 +59,7 @@ _INTERNAL: Final = {
     "HONEYDUE_ROOT": "In tests of the node script: a prefix for every file path.",
     "HONEYDUE_PAUSE": "In tests of the node script: the seconds to sleep between attempts.",
     "CONFIG": "In the heartbeat pod: its configuration, as JSON.",
+    "LOGIN_HEADER": "In the heartbeat pod: the value of `honeydue:smokeTestHeader`.",
     "URGENT_URL": "In the heartbeat pod: the value of `honeydue:alerts.urgentUrl`.",
     "WARNING_URL": "In the heartbeat pod: the value of `honeydue:alerts.warningUrl`.",
 }

@@ -16,7 +16,14 @@ from honeydue.config import release_settings
 from honeydue.config.changes import ENVIRONMENT, SECRETS
 from honeydue.config.models import preset
 from honeydue.config.models.base import MAY_BE_OFF, Matches
-from honeydue.config.models.services import Middleware, MountedFile, PreDeploy, Text, Words
+from honeydue.config.models.services import (
+    Middleware,
+    MountedFile,
+    PreDeploy,
+    RequiredRequest,
+    Text,
+    Words,
+)
 from honeydue.config.models.settings import Settings
 from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 
@@ -66,6 +73,8 @@ def _section(model: Any, prefix: str) -> Schema:
     )
     if model is PreDeploy:
         return _any_of(schema | {"required": ["command"]}, schema["properties"]["command"])
+    if model is RequiredRequest:
+        return _any_of(schema | {"required": ["path"]}, schema["properties"]["path"])
     if model is Middleware:  # Traefik validates the kind and its options.
         return schema | {"additionalProperties": {"type": ["object", "null"]}}
     return schema | {"minProperties": 1} if model is MountedFile else schema

@@ -9,13 +9,19 @@ from pydantic import SecretStr
 
 from honeydue.config.models import preset
 from honeydue.config.models.base import MAY_BE_OFF, as_text
-from honeydue.config.models.services import MountedFile, PreDeploy
+from honeydue.config.models.services import MountedFile, PreDeploy, RequiredRequest
 from honeydue.config.models.settings import Settings
 from scripts.reference.markdown import page, table
 from scripts.reference.models import UNIONS, Setting, constraint, is_section, settings_of, unwrap
 
 _HEADER: Final = ("Setting", "Type", "Default", "Description")
-_TYPES: Final = {bool: "boolean", SecretStr: "secret", Any: "any", PreDeploy: "object or list"}
+_TYPES: Final = {
+    bool: "boolean",
+    SecretStr: "secret",
+    Any: "any",
+    PreDeploy: "object or list",
+    RequiredRequest: "string or object",
+}
 _INTRODUCTION: Final = """\
 Settings are stored under `config:` in the stack file, such as `Pulumi.prod.yaml`. Edit the file, or
 use `pulumi config set`. Settings of type *secret* must be encrypted with `--secret`:

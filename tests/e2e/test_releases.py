@@ -13,6 +13,7 @@ import pytest
 
 from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
+from rehearsal.traffic.pods import LOGIN, LOGIN_PATH
 from tests.e2e import versions
 from tests.e2e.outages import PARTIES, unreachable
 from tests.e2e.setups import keep_one_node, shorten_waits
@@ -37,11 +38,14 @@ from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 from tests.support.user import User
 
 SECRET: Final = "a-planted-secret"
+HEADER: Final = "honeydue:smokeTestHeader"
 
 
 def deployed_by_the_previous_version(operator: Operator) -> None:
     if versions.has_the_previous_version():
         versions.check_out_the_previous_version(operator)
+        change(operator, {"api": {"smokeTest": ["/api/database"]}})
+        operator.must("pulumi", "config", "rm", HEADER)
     shorten_waits(operator)
     keep_one_node(operator)
     api = {"replicas": 2, "preDeploy": ["migrate", "up"]}
@@ -68,6 +72,8 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
     before = production()
     versions.pull(operator)
+    operator.must(*SET, "--secret", HEADER, typed=f"Authorization: {LOGIN}")
+    change(operator, {"api": {"smokeTest": ["/api/database", {"path": LOGIN_PATH, "login": True}]}})
     shorten_waits(operator)
     output_of(operator, *DEPLOY, "--settings-only")
     assert production() == before
@@ -155,12 +161,12 @@ def test_a_failed_migration_changes_no_deployment(operator: Operator) -> None:
     assert templates(operator) == pods
 
 
-def test_the_smoke_test_rejects_a_canary_although_nobody_is_online(
+def test_a_canary_that_fails_behind_the_login_is_rejected_although_nobody_is_online(
     operator: Operator, user: User
 ) -> None:
     pods = templates(operator)
-    set_commit(operator, "api", "redirects")
-    assert "it does not respond to /api/database" in fails(operator, HONEYDUE_NO_BACKUP="1")
+    set_commit(operator, "api", "fails-logged-in")
+    assert f"it does not respond to {LOGIN_PATH}" in fails(operator, HONEYDUE_NO_BACKUP="1")
     assert templates(operator) == pods
     user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
 

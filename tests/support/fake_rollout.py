@@ -90,7 +90,7 @@ class FakeRollout(FakeCluster):
         """The number of pods of each image."""
         return {image: len(pods) for image, pods in self._started.items() if pods}
 
-    def serve(self, path: str) -> int:
+    def serve(self, path: str, content_type: str = "") -> int:
         """Send a request to the next ready pod, as Traefik does. Log and return the status."""
         with self._lock:
             ready = [(image, n) for image in self._started for n in self._ready(image)]
@@ -106,6 +106,7 @@ class FakeRollout(FakeCluster):
                 "Duration": 10**6,
                 "ServiceAddr": f"10.42.0.{number}:8000",
                 "RequestPath": path,
+                "request_Content-Type": content_type,
                 "DownstreamStatus": status,
             }
             self._access_log.append((self.clock, json.dumps(entry)))

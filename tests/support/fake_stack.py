@@ -130,7 +130,7 @@ def fake_stack(folder: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     monkeypatch.setattr(Losses, "of", lambda _: Losses())
     monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
     monkeypatch.setattr("ops.commands.repair.complete_state", lambda *_: None)
-    monkeypatch.setattr("honeydue.release.verification.smoke_test.check_urls", lambda _: [])
+    monkeypatch.setattr("honeydue.release.verification.smoke_test.check_urls", lambda *_: [])
     monkeypatch.setattr(
         "honeydue.release.drift.detection.compare", lambda *_: stack.fake.production.drifts
     )

@@ -94,6 +94,7 @@ class Production:
             history = history.with_release(_built(plan)).with_results(
                 backup=f"backup{number}" if plan.takes_a_backup else "",
                 migrations=tuple(job.service_name for job in plan.migrations),
+                phase="rollout",
             )
         if end == "is killed":
             return replace(self, history=history)

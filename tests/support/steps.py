@@ -44,7 +44,7 @@ class Steps:
             "application.rollout.wait": lambda _, name, *__: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
-            "release.verification.smoke_test.run": lambda *_: self.note("smoke test"),
+            "release.verification.smoke_test.judge": lambda *_: self.note("smoke test"),
             "release.drift.revert.workloads": lambda _: [],
             "release.verification.observation.Verification._replaces_serving_pods": lambda *_: True,
             "release.verification.canary.Canary.run": lambda canary: self.note(
@@ -67,7 +67,8 @@ class Steps:
             "release.verification.observation.Verification._template",
             "release.verification.evidence.save",
             "release.verification.observation.Verification.start",
-            "release.verification.smoke_test.failing_urls",
+            "release.verification.smoke_test.run",
+            "release.verification.smoke_test.sample_twice",
             "release.run.old_workloads.predecessors",
         ):
-            monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
+            monkeypatch.setattr(f"honeydue.{name}", lambda *_, **__: [])

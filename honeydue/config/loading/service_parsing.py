@@ -245,7 +245,7 @@ def _health_checks(service: Service, declared: Services) -> Iterator[Error]:
     if service.port and not isinstance(service.healthcheck, str):
         fix = Advice("write the path to probe, such as healthcheck: /health")
         yield ("healthcheck",), "is a command, which is only for services without a port", fix
-    for index, path in enumerate(service.smoke_test):
+    for index, path in enumerate(request.path for request in service.smoke_test):
         if all(service_for(declared, route.host, path) != service.name for route in service.routes):
             fix = Advice("correct the path or the hosts. If you remove it, no deploy will test it")
             yield ("smokeTest", index), "is not routed to this service on any of its hosts", fix

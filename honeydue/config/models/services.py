@@ -213,6 +213,20 @@ class Middleware(Section):
         return name if isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) else None
 
 
+class RequiredRequest(Section):
+    """An entry of `smokeTest`. A path alone is short for `{ path: … }`."""
+
+    path: Annotated[str, text(r"/\S*", "a path that begins with /")]
+    """The path to request, with an optional query."""
+    login: Boolean = False
+    """Whether the request has the header in `honeydue:smokeTestHeader`."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _from_a_path(cls, given: object) -> object:
+        return {"path": given} if isinstance(given, str) else given
+
+
 class ServiceConfig(Section):
     """One service, as written in the stack file."""
 
@@ -254,10 +268,11 @@ class ServiceConfig(Section):
     `X-Forwarded-Proto: https`. Without a `port`: an optional command, as a list, that must exit
     with 0 within 15 seconds. Compose's `CMD` and `CMD-SHELL` prefixes are accepted. After the
     command fails three times, 30 seconds apart, the container is restarted."""
-    smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
-    """Paths that must return 2xx to a GET, without a login or a redirect. Choose one that uses the
-    database. A deploy requests them on the canary and after the rollout, and so do `ops status` and
-    the heartbeat, which keeps a serverless database awake. With `[]`, `ops init` does not ask."""
+    smoke_test: tuple[RequiredRequest, ...] = ()
+    """Paths that must return 2xx to a GET, without a redirect. Choose one that uses the database.
+    `{ path: /api/tasks/, login: true }` sends `honeydue:smokeTestHeader`. A deploy requests them on
+    the canary and after the rollout, and so do `ops status` and the heartbeat, which keeps a
+    serverless database awake. With `[]`, `ops init` does not ask."""
     hosts: tuple[HostAndPath, ...] = ()
     """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
     itself. A path prefix may follow, as in `"@/ingest"`."""

@@ -14,16 +14,23 @@ from pydantic import Field, SecretStr, field_validator
 from honeydue.config import versions
 from honeydue.config.models import preset, services, variables
 from honeydue.config.models.alerts import Alerts
-from honeydue.config.models.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, text
+from honeydue.config.models.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, secret, text
 from honeydue.config.models.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
 from honeydue.config.models.database import Connection, DatabaseSettings
 from honeydue.config.models.dns import CloudflareToken, DnsSettings
 from honeydue.config.models.images import App, Digests, Registry, RegistryAuth
 from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import ALL, REDIS, Build, Service
+from honeydue.config.models.validators import matching
 
 HTTPS: Final = 443
 Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower case")]
+
+
+Header = Annotated[
+    SecretStr,
+    secret(matching(r"[A-Za-z0-9-]+: ?[!-~][ -~]*", "a header such as `Authorization: Token 123`")),
+]
 
 
 class Move(Section):
@@ -61,6 +68,9 @@ class Settings(Section):
     verify_seconds: int = Field(default=60, ge=0, le=3600)
     """Seconds for which a deploy observes the new pods. `0` disables the observation and the
     canary."""
+    smoke_test_header: Header | None = None
+    """The header with which `smokeTest` paths log in, such as `Authorization: Token 123abc`. Use an
+    account without privileges. A rollback keeps it, and a change restarts no service."""
     move: Move | None = None
     """State of the move, the migration from an existing cluster. `ops init` and `ops move` maintain
     it for as long as the old cluster exists."""
@@ -136,6 +146,10 @@ class Settings(Section):
     @property
     def has_redis_standby(self) -> bool:
         return services.has_redis(self.services) and len(self.cluster.nodes) > 1
+
+    @property
+    def login_header(self) -> str:
+        return self.smoke_test_header.get_secret_value() if self.smoke_test_header else ""
 
     # Per-service values
 

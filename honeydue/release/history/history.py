@@ -21,6 +21,7 @@ from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
 from honeydue.errors import Cause
 from honeydue.health.requests import Counts
+from honeydue.health.urls import LOGIN_HEADER
 from honeydue.release.history.release import Release, Stored
 
 KEPT: Final = 30
@@ -91,6 +92,11 @@ class Revision(Stored):
     def has_succeeded(self) -> bool:
         return self.status not in ("pending", "failed")
 
+    @property
+    def has_started(self) -> bool:
+        """True if this run got far enough to migrate the database or to change a service."""
+        return self.phase not in ("infrastructure", "backup")
+
     def __str__(self) -> str:
         if self.commit:
             return f"revision {self.number} ({self.commit})"
@@ -159,7 +165,8 @@ class History(Stored):
             return False
         if any(run.on_stale_state for run in self.unfinished):
             return True
-        is_known = any(run.number == self.newest_in_cluster for run in self.unfinished)
+        started = (run.number for run in self.unfinished if run.has_started)
+        is_known = self.newest_in_cluster in started
         return self.newest_in_cluster > self.deployed.number and not is_known
 
     @property
@@ -257,6 +264,11 @@ class History(Stored):
         Empty before the first successful deploy.
         """
         return self.config_of(self.current) if self.current else {}
+
+    @property
+    def login_header(self) -> str:
+        """The last applied `honeydue:smokeTestHeader`, which the heartbeat also sends."""
+        return str(self.infrastructure.get(LOGIN_HEADER) or "")
 
     @property
     def rolled_back_commits(self) -> set[str]:

@@ -472,7 +472,11 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     if history.rolled_back_commits.isdisjoint(intended.commits.values()):
         yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
     others = [intended]
-    if not migrations:
+    # If a failed deploy has broken the restored release, an even older one is no remedy.
+    is_broken_by_a_deploy = failed.phase == "verification" and any(
+        run.images != target.images and not run.rollback_to for run in history.unfinished
+    )
+    if not (migrations or is_broken_by_a_deploy):
         others += restore.earlier(history, target)
     for other in others:
         if other.release not in history.failures:

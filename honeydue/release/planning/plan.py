@@ -257,15 +257,20 @@ class Plan:
         ]
 
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs that were broken before this deploy, so the smoke test can ignore them.
+        """Return the URLs whose failure is not this run's fault.
 
-        These are normally `failing_now`. When deploying after a failed deploy, use the list from
-        before that failure instead. Otherwise a retry would pass by ignoring the URLs that the
-        first attempt broke.
+        What a failed deploy broke is never among them, for a retry or for a restore.
         """
-        if self.history.unfinished and self._is_new_release:
-            return self.history.unfinished[0].failing_before
-        return tuple(failing_now)
+        started = [run for run in self.history.unfinished if run.has_started]
+        if not started:
+            return tuple(failing_now)
+        if self.target:  # It has taken only two samples.
+            return started[0].failing_before
+        return tuple(url for url in failing_now if url in started[0].failing_before)
+
+    def required_logins(self, accepted_now: Collection[str]) -> set[str]:
+        """Return the URLs at which a rejected login fails this run, instead of being a warning."""
+        return set(accepted_now) if self.verify_seconds and self._is_new_release else set()
 
     def earlier_baseline(self, name: str) -> Counts | None:
         """Return a service's failures before an unfinished deploy that may have raised them since.

@@ -205,7 +205,7 @@ def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release
     config[RELEASE] = old.settings.get(RELEASE) or config.get(RELEASE)
     for name, service in config[SERVICES].items():
         if old_service := old.settings[SERVICES].get(name):
-            for field in ("build", "image"):
+            for field in ("build", "image", "smokeTest"):  # The paths belong to the code.
                 service.pop(field, None)
                 if field in old_service:
                     service[field] = old_service[field]

@@ -17,7 +17,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import pulumi
@@ -35,6 +35,7 @@ from honeydue.clients.pulumi.internals import value_of
 from honeydue.config import operation, release_settings
 from honeydue.config.models import middlewares
 from honeydue.config.models.services import Service
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.local.waiting import Report
 from honeydue.release.drift import detection, revert
@@ -49,7 +50,7 @@ from honeydue.release.run.inspection import cluster_of, inspect_cluster, require
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.replacement import ReplacementGuard
 from honeydue.release.run.resources import Resources, SkippedError
-from honeydue.release.verification import smoke_test
+from honeydue.release.verification import evidence, smoke_test
 from honeydue.release.verification.observation import Verification
 
 
@@ -88,14 +89,15 @@ class ReleaseRun:
         self._rollouts: dict[str, list[str]] = {}
 
         announce(plan, with_dangers=not inputs.is_from_ops)
-        has_dead_nodes = self.node_readiness and not all(self.node_readiness.values())
+        self._has_dead_nodes = not all((self.node_readiness or {}).values())
         if (
-            has_dead_nodes
+            self._has_dead_nodes
             and plan.operation.action == "deploy"
             and (cluster := cluster_of(previous))
         ):
             rollout.require_replaceable(cluster, *plan.restarts)
-        failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
+        failing, logins = ([], []) if pulumi.runtime.is_dry_run() else self._measure_urls()
+        self._required_logins = plan.required_logins(logins)
         self._failing_before = plan.failing_before(failing)
         self._resources = Resources(plan, previous)
         self._recorder = Recorder(plan, previous, failing)
@@ -107,14 +109,35 @@ class ReleaseRun:
         """Whether each node was Ready when this run began. None if that is unknown."""
         return self._inspection.node_readiness
 
-    def _failing_urls(self) -> list[str]:
-        """Return the URLs that are already failing.
+    def _measure_urls(self) -> tuple[list[str], list[str]]:
+        """Return the URLs that are already failing, and those that accept the login.
 
         Hosts that this deploy adds are skipped, because they may have no DNS record yet. A resolver
         would cache the failed lookup, which could make the smoke test fail later.
         """
-        services = self._plan.deployed_services or self._plan.settings.services
-        return smoke_test.failing_urls(services, self._hosts - self._new_hosts)
+        plan = self._plan
+        services = plan.deployed_services or plan.settings.services
+        hosts = self._hosts - self._new_hosts
+        checks = smoke_test.checks(services, hosts, plan.settings.login_header)
+
+        @cache
+        def report(line: str) -> None:
+            pulumi.log.info(f"before any change, {line}", ephemeral=True)
+
+        if checks and plan.operation.action == "deploy":
+            results = smoke_test.run(checks, report, has_dead_nodes=self._has_dead_nodes)
+        else:
+            results = smoke_test.sample_twice(checks)
+        failing = sorted(result.url for result in results if result.error and result.connected)
+        passed = {result.url for result in results if not (result.error or result.blocked)}
+        return failing, [check.url for check in checks if check.logs_in and check.url in passed]
+
+    def _checks(self, hosts: Collection[str]) -> list[UrlCheck]:
+        settings = self._plan.settings
+        return [
+            replace(check, login_must_work=check.url in self._required_logins)
+            for check in smoke_test.checks(settings.services, hosts, settings.login_header)
+        ]
 
     # Start
 
@@ -161,8 +184,9 @@ class ReleaseRun:
             if not (known := await value_of(pulumi.Output.all(api, nodes, stash.urn))):
                 raise SkippedError("a key, an address or a server")
             self._cluster = known[0]
-            hosts, failing = self._hosts - self._new_hosts, self._failing_before
-            self._verification = Verification(self._cluster, self._plan, hosts, failing)
+            paths = smoke_test.required_paths(self._checks(self._hosts - self._new_hosts))
+            working = [check for check in paths if check.url not in self._failing_before]
+            self._verification = Verification(self._cluster, self._plan, working)
             self._has_cluster = True
             if self._plan.reverts_drift:
                 await self._steps.run(self._prepare_cluster)
@@ -362,7 +386,12 @@ class ReleaseRun:
             await asyncio.to_thread(revert.delete_left_over, self._cluster, self._drifts, declared)
             self._recorder.note_live([self._plan.history.next_number])
             await self._remove_old_routes(declared)
-            results = await self._steps.run(self._verify)
+            try:
+                results = await self._steps.run(self._verify)
+            except OpsError:
+                if self._plan.target:  # Pulumi will not delete what the failed deploy has added.
+                    await self._steps.run(partial(self._retire, declared))
+                raise
             rollouts = self._plan.history.rollouts | self._rollouts
             await self._recorder.succeed(self._built.release, rollouts, **results)
             await self._steps.run(partial(self._prune, declared))
@@ -388,18 +417,20 @@ class ReleaseRun:
 
         Raises OpsError if this release has broken something.
         """
-        plan, services = self._built, self._plan.settings.services
-        responses = smoke_test.run(services, self._hosts, self._new_hosts, report)
-        notes = smoke_test.judge(responses, self._failing_before)
+        plan, checks = self._built, self._checks(self._hosts)
+        request = partial(smoke_test.run, checks, report, has_dead_nodes=self._has_dead_nodes)
+        anyway = evidence.how_to_skip(plan)
+        responses = request(new_hosts=self._new_hosts)
+        notes = smoke_test.judge(responses, self._failing_before, anyway)
         verified = self._verification.finish(report)
-        if plan.verify_seconds and any(service.smoke_test for service in services.values()):
-            responses = smoke_test.run(services, self._hosts, (), report)  # now without old pods
-            notes = smoke_test.judge(responses, self._failing_before)
+        if plan.verify_seconds and any(check.is_required for check in checks):
+            responses = request()  # now without old pods
+            notes = smoke_test.judge(responses, self._failing_before, anyway)
         for note in notes:
             pulumi.log.warn(note)
         if caveat := without_smoke_test(plan):
             verified += f". Note: {caveat}"
-        failing = smoke_test.failing_required(services, responses) & set(plan.affected_services)
+        failing = smoke_test.failing_required(responses) & set(plan.affected_services)
         return {
             "verification": verified,
             "notes": tuple(notes),
@@ -428,16 +459,19 @@ class ReleaseRun:
         situation = Situation(settings.stack, history, (), drifts, settings.config, plan.origin)
         return OpsError(what, render_tracks(next_steps(situation), fix) or suggest.ops("status"))
 
+    def _retire(self, declared: set[tuple[str, str]], report: Report) -> None:
+        objects = [entry["outputs"] for entry in self._previous.objects]
+        removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
+        old_workloads.retire(self._cluster, removed, self._plan.deployed_services, report)
+
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan
         history = self._recorder.history
-        objects = [entry["outputs"] for entry in self._previous.objects]
-        removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
         if plan.deploys:  # First, because the cleanup can fail.
             pulumi.log.info(
                 f"Production runs {history.deployed}. {history.revisions[-1].verification}."
             )
-        old_workloads.retire(self._cluster, removed, plan.deployed_services, report)
+        self._retire(declared, report)
         if not plan.deploys:
             return
         try:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -19,13 +20,12 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.config.models.services import Service
 from honeydue.diagnostics import traffic
-from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import PlatformError, UnreachableError
 from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request, describe, long_polls, with_long_polls
 from honeydue.local.waiting import Report, no_report, wait_until
-from honeydue.release.verification import evidence
-from honeydue.release.verification.canary_probe import CanaryProbe
+from honeydue.release.verification import evidence, smoke_test
+from honeydue.release.verification.canary_probe import CanaryProbe, Failure
 
 POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5
@@ -49,7 +49,7 @@ class Canary:
     period: int
     """The planned observation time in seconds."""
     baseline: Baseline
-    urls: Sequence[UrlCheck]
+    probe: CanaryProbe
     """What the new pod must serve before it is promoted."""
     anyway: str
     """The end of a rejection's message, which says how to deploy without verification."""
@@ -85,7 +85,7 @@ class Canary:
     def compare(self) -> None:
         """Watch the ready canary until it can be promoted. Raises OpsError if it is rejected."""
         name = self.service.name
-        sample, probe = _Sample(self.cluster, name, self.baseline), CanaryProbe(self.urls)
+        sample, probe = _Sample(self.cluster, name, self.baseline), self.probe
         lines: dict[float, str] = {}
         verdict = "wait"
         while verdict == "wait" or probe.pending:
@@ -99,16 +99,15 @@ class Canary:
             verdict = trial.verdict(self.period)
             if verdict in REASONS:
                 self._reject(REASONS[verdict], sample)
-            if unserved := probe.step(trial):
-                advice = f"\n  If you expect this, change honeydue:services.{name}.smokeTest"
-                self._reject(f"it does not respond to {unserved} with a 2xx status", sample, advice)
+            if failure := probe.step(trial, *sample.own_requests()):
+                self._reject_path(failure, sample)
         if not _ready_since(sample.new_pods):
             self._reject("it is no longer ready", sample)
         if not sample.was_read:
             raise PlatformError(unreadable_log(name) + self.anyway)
         self._announce(sample.trial, probe)
 
-    def _reject(self, reason: str, sample: _Sample, advice: str = "") -> None:
+    def _reject(self, reason: str, sample: _Sample) -> None:
         trial = sample.trial
         other = f"old pods: {describe(trial.old)}"
         if trial.share == 1:
@@ -116,7 +115,19 @@ class Canary:
         what = f"{self.service.name}: the canary was rejected, because {reason}"
         what += f"\n  new pod:  {describe(trial.new)}\n  {other}"
         error = evidence.explain(self.cluster, what, sample.new_pods, trial.new)
-        error.what += advice or self.anyway
+        error.what += self.anyway
+        raise error
+
+    def _reject_path(self, failure: Failure, sample: _Sample) -> None:
+        name = self.service.name
+        statuses = Counter(response.status for response in failure.responses)
+        counts = ", ".join(f"{count} times {status}" for status, count in statuses.most_common())
+        what = (
+            f"{name}: the canary was rejected, because it does not respond to {failure.path} "
+            f"with a 2xx status\n  new pod:  {counts or 'no response'}"
+        )
+        error = evidence.explain(self.cluster, what, sample.new_pods)
+        error.what += smoke_test.advice(name, failure.rejects_login, self.anyway)
         raise error
 
     def _announce(self, trial: Trial, probe: CanaryProbe) -> None:
@@ -125,8 +136,8 @@ class Canary:
         self.report(f"{name}: the canary was promoted after {describe(trial.new)}{served}")
         if probe.unchecked:
             pulumi.log.warn(
-                f"{name}: the canary was not tested on {', '.join(probe.unchecked)}, because the "
-                "requests reached no pod. A login, a rate limit or a cache can cause this."
+                f"{name}: the canary was not tested on {', '.join(probe.unchecked)}. "
+                "A password, an expired login, a rate limit or a cache can cause this."
             )
 
 
@@ -146,6 +157,12 @@ class _Sample:
         self.was_read = False
         self._began = self._read_at = time.monotonic()
         self._logged: set[Request] = set()
+        self._own: set[Request] = set()
+
+    def own_requests(self) -> tuple[list[Request], list[Request]]:
+        """Return our checks that the new pods have served, and those of the old pods."""
+        own = self._own
+        return traffic.served_by(self.new_pods, own), traffic.served_by(self._old_pods, own)
 
     def update(self) -> Trial:
         now = time.monotonic()
@@ -154,6 +171,7 @@ class _Sample:
             self._logged.update(
                 request for request in log.requests if request.at >= self.trial.since
             )
+            self._own.update(log.own)
             if log.is_complete:
                 self._read_at = now
             if log.is_readable:

@@ -1,67 +1,82 @@
-"""Requests a service's `smokeTest` paths until its canary has served each of them.
+"""Requests a service's `smokeTest` paths until its canary has passed or failed each of them.
 
 The requests take the public route, so any pod may get them. The access log shows which one did.
+Each path has a random mark there, so that no stranger's request counts.
 """
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import count
 from threading import Thread
-from typing import Final
+from typing import NamedTuple
 
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlCheck
 from honeydue.health.comparison import Trial
 from honeydue.health.requests import Request
+from honeydue.health.urls import rejects_login
+from honeydue.release.verification import streak
 
-REQUESTS_PER_STEP: Final = 4
-"""With one step a second, this stays far below the rate limit at Cloudflare."""
+
+class Failure(NamedTuple):
+    path: str
+    responses: Sequence[Request]
+    rejects_login: bool
 
 
 class CanaryProbe:
-    """Requests the URLs in turn, with one deadline for all. Call `step` about once a second."""
+    """Requests the URLs in turn, with one deadline for all. Call `step` about once a second.
 
-    def __init__(self, checks: Sequence[UrlCheck]) -> None:
-        self.pending = {urls.logged_path(check.url): check for check in checks}
+    `canaries` is the number of canaries that may run at once, and so share the request rate.
+    """
+
+    def __init__(self, checks: Sequence[UrlCheck], canaries: int = 1) -> None:
+        self.pending = {
+            urls.logged_path(check.url): replace(check, mark=secrets.token_hex(8))
+            for check in checks
+        }
         self.served: list[str] = []
         self.unchecked: list[str] = []
-        """The paths whose requests reached no pod, as behind a password or a cache."""
+        """The paths whose requests proved nothing, as behind a password or a cache."""
+        self._per_step = max(1, streak.REQUESTS_PER_SECOND // canaries)
         self._stopped: set[str] = set()
         self._steps = count()
+        self._due = 0.0
 
-    def step(self, trial: Trial) -> str:
-        """Send more requests. Return a path that the canary has failed to serve in time, or ""."""
+    def step(self, trial: Trial, new: Sequence[Request], old: Sequence[Request]) -> Failure | None:
+        """Judge our requests that the `new` and `old` pods have served, and send more."""
         for path, check in list(self.pending.items()):
-            if any(_serves(request, path) for request in trial.new):
+            own = _responses(check, new)
+            successes = [response.has_succeeded and response.status < 300 for response in own]
+            verdict = streak.verdict(successes, trial.seconds)
+            has_had_its_turn = own or len(_responses(check, old)) * trial.share >= 3
+            if verdict == "pass":
                 self.served.append(path)
-            elif check.url in self._stopped:
+            elif verdict == "fail" and has_had_its_turn:
+                is_rejected = any(rejects_login(response.status) for response in own)
+                return Failure(path, own, check.logs_in and is_rejected)
+            elif verdict == "fail" or (check.url in self._stopped and all(successes)):
                 self.unchecked.append(path)
-            elif trial.seconds < urls.TIMEOUT_SECONDS:
-                continue
-            elif _has_had_its_turn(trial, path):
-                return path
             else:
-                self.unchecked.append(path)
+                continue
             del self.pending[path]
-        if checks := list(self.pending.values()):
-            check = checks[next(self._steps) % len(checks)]
+        if self.pending and trial.seconds >= self._due:
+            check = list(self.pending.values())[next(self._steps) % len(self.pending)]
+            self._due = trial.seconds + check.interval
             Thread(target=self._send, args=(check,), daemon=True).start()  # They may hang.
-        return ""
+        return None
 
     def _send(self, check: UrlCheck) -> None:
-        results = urls.check([check] * REQUESTS_PER_STEP)
-        if all(
-            result.by_middleware or result.blocked or not result.connected for result in results
-        ):
+        number = 1 if check.interval else self._per_step  # A rate limit may allow no burst.
+        results = urls.check([check] * number)
+        if all(result.blocked or not result.connected for result in results):
             self._stopped.add(check.url)
 
 
-def _serves(request: Request, path: str) -> bool:
-    is_2xx = request.has_succeeded and 200 <= request.status < 300
-    return is_2xx and request.endpoint == f"GET {path}"
-
-
-def _has_had_its_turn(trial: Trial, path: str) -> bool:
-    """Return True if so many requests for the path reached the pods that some were the canary's."""
-    return sum(request.path == path for request in (*trial.new, *trial.old)) * trial.share >= 3
+def _responses(check: UrlCheck, logged: Sequence[Request]) -> list[Request]:
+    own = [request for request in logged if request.mark == check.mark]
+    conclusive = [request for request in own if not check.inconclusive(request.status)]
+    return sorted(conclusive, key=lambda request: request.at)

@@ -33,14 +33,15 @@ from honeydue.clients.kubernetes.objects import (
 from honeydue.config.models.services import REDIS
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import is_in_canary
-from honeydue.diagnostics.urls import logged_path
+from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.health import requests
 from honeydue.health.comparison import Baseline
 from honeydue.health.requests import Counts, describe
 from honeydue.local.waiting import Report
 from honeydue.release.planning.plan import Plan
-from honeydue.release.verification import canary, evidence, smoke_test
+from honeydue.release.verification import canary, evidence
+from honeydue.release.verification.canary_probe import CanaryProbe
 
 BASELINE_SECONDS: Final = 300
 POLL_SECONDS: Final = 1
@@ -68,20 +69,13 @@ class _Observation:
 class Verification:
     """Watches a deploy's new pods. Methods raise OpsError if pods or their requests fail.
 
-    `hosts` are those that already route to this cluster. `failing_urls` failed before the deploy.
+    The canaries must pass the required `paths`.
     """
 
-    def __init__(
-        self,
-        cluster: Cluster,
-        plan: Plan,
-        hosts: Collection[str] = (),
-        failing_urls: Collection[str] = (),
-    ) -> None:
+    def __init__(self, cluster: Cluster, plan: Plan, paths: Collection[UrlCheck] = ()) -> None:
         self.failing_services: list[str] = []
         """The services that fail most of their requests, although not because of this release."""
-        self._hosts = hosts
-        self._failing_urls = failing_urls
+        self._paths = paths
         self._baselines: dict[str, Baseline] = {}
         self._has_complete_baseline = True
         self._canaries: list[Event] = []
@@ -128,12 +122,9 @@ class Verification:
         if self._period and not self._baselines:
             log = self._read_log(BASELINE_SECONDS)
             self._has_complete_baseline = log.is_complete
-            checks = smoke_test.checks(self._plan.settings.services)
-            failing = [check for check in checks if check.url in self._failing_urls]
             for name in self._public_services:
                 own = traffic.served_by(self._earlier_pods_of(name), log.requests)
-                paths = [logged_path(check.url) for check in failing if check.service_name == name]
-                self._baselines[name] = Baseline(own, self._plan.earlier_baseline(name), paths)
+                self._baselines[name] = Baseline(own, self._plan.earlier_baseline(name))
         return {name: baseline.failures for name, baseline in self._baselines.items()}
 
     def _read_log(self, seconds: float) -> traffic.AccessLog:
@@ -170,7 +161,8 @@ class Verification:
 
     def _run_canary(self, name: str, report: Report) -> None:
         services = self._plan.settings.services
-        checks = smoke_test.extra_checks(services, name, self._hosts)
+        paths = [check for check in self._paths if check.service_name == name]
+        probed = {name, *(check.service_name for check in self._paths)}
         self._canaries.append(finished := Event())
         try:
             canary.Canary(
@@ -178,7 +170,7 @@ class Verification:
                 service=services[name],
                 period=self._period,
                 baseline=self._baselines[name],
-                urls=[check for check in checks if check.url not in self._failing_urls],
+                probe=CanaryProbe(paths, canaries=len(probed)),
                 anyway=self._anyway,
                 report=report,
                 check=self._check_regularly,

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -14,11 +16,14 @@ from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlCheck, UrlResult
 from honeydue.errors import PlatformError, ReleaseError
+from honeydue.health.urls import LOGIN_HEADER, LOGIN_REJECTED, login_fix
 from honeydue.local.waiting import Report
+from honeydue.release.verification import streak
 
 NEW_HOST_SECONDS: Final = 300
 """How long a new host may take to appear in DNS and to get its certificate."""
 PAUSE_SECONDS: Final = 2
+_UNITS: Final = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 1}
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(PASSWORDS, (401,)),
@@ -38,8 +43,10 @@ _TOLERATED: Final[Mapping[str, tuple[int, ...]]] = {
 """The statuses that a middleware may cause for a URL that is not in `smokeTest`."""
 
 
-def checks(declared: Services) -> list[UrlCheck]:
-    """Return the URL checks that the smoke test performs.
+def checks(
+    declared: Services, hosts: Collection[str] | None = None, header: str = ""
+) -> list[UrlCheck]:
+    """Return the smoke test's checks on these hosts (default: all). `header` is for the logins.
 
     They cover each service's health check path, the paths in its `smokeTest` setting, and each
     password-protected route.
@@ -55,26 +62,29 @@ def checks(declared: Services) -> list[UrlCheck]:
     for route, chain in middlewares.chains(declared).items():
         if _has_a_password(chain) and declared[route.service_name].replicas and route not in routes:
             routes.append(route)
-    return [_check(route, declared) for route in routes]
+    return [
+        _check(route, declared, header) for route in routes if hosts is None or route.host in hosts
+    ]
 
 
 def _own_routes(service: Service, declared: Services) -> list[Route]:
+    paths = [service.health_path, *(request.path for request in service.smoke_test)]
     return [
         Route(host, path, service.name)
         for host in services.hosts([service])
-        for path in dict.fromkeys((service.health_path, *service.smoke_test))
+        for path in dict.fromkeys(paths)
         if services.service_for(declared, host, path) == service.name
     ]
 
 
-def extra_checks(declared: Services, name: str, hosts: Collection[str]) -> list[UrlCheck]:
-    """Return one check on one of these hosts for each path in a service's `smokeTest`."""
-    routes = {
-        route.path: route
-        for route in _own_routes(declared[name], declared)
-        if route.path in declared[name].smoke_test and route.host in hosts
-    }
-    return [_check(route, declared) for route in routes.values()]
+def required_paths(url_checks: Iterable[UrlCheck]) -> list[UrlCheck]:
+    """Return one check for each `smokeTest` path, on the host with the fewest obstacles."""
+    paths: dict[tuple[str, ...], UrlCheck] = {}
+    for check in sorted(url_checks, key=lambda check: len(check.expected)):
+        if check.is_required:
+            url = urlsplit(check.url)
+            paths.setdefault((check.service_name, url.path, url.query), check)
+    return list(paths.values())
 
 
 def public_urls(declared: Services) -> list[str]:
@@ -82,90 +92,176 @@ def public_urls(declared: Services) -> list[str]:
     return sorted(check.url for check in checks(declared))
 
 
-def _check(route: Route, declared: Services) -> UrlCheck:
+def _check(route: Route, declared: Services, header: str) -> UrlCheck:
     chain = middlewares.applying_to(route, declared)
-    is_required = route.path in declared[route.service_name].smoke_test
+    logins = {request.path: request.login for request in declared[route.service_name].smoke_test}
+    is_required, logs_in = route.path in logins, logins.get(route.path, False)
     by_kind = _STATUSES if is_required else _TOLERATED
     statuses: list[int] = []
     for entry in chain:
         statuses += by_kind.get(entry.kind, ())
         if status := entry.options.get("rejectStatusCode"):
             statuses.append(status)
-    url = f"https://{route.host}{route.path}"
-    return UrlCheck(route.service_name, url, statuses, _has_a_password(chain), is_required)
+    return UrlCheck(
+        route.service_name,
+        f"https://{route.host}{route.path}",
+        statuses,
+        needs_a_password=_has_a_password(chain) and not logs_in,
+        is_required=is_required,
+        logs_in=logs_in,
+        header=header if logs_in else "",
+        interval=max(map(_interval, chain), default=0),
+    )
 
 
-def failing_required(declared: Services, results: list[UrlResult]) -> set[str]:
-    """Return the services that have failed a request for one of their `smokeTest` paths."""
-    required = {check.url for check in checks(declared) if check.is_required}
+def _interval(middleware: Middleware) -> float:
+    """Return the seconds between the requests that a middleware allows."""
+    average = str(middleware.options.get("average"))
+    if middleware.kind != "rateLimit" or not average.isdecimal() or not int(average):
+        return 0
+    parts = re.findall(r"(\d+(?:\.\d+)?)([a-z]*)", str(middleware.options.get("period", "1s")))
+    return sum(float(number) * _UNITS.get(unit, 0) for number, unit in parts) / int(average)
+
+
+def failing_required(results: Iterable[UrlResult]) -> set[str]:
+    """Return the services that have failed one of their `smokeTest` paths."""
     failed = [result for result in results if result.error and result.reached_cluster]
-    return {result.service_name for result in failed if result.url in required}
+    return {result.service_name for result in failed if result.is_required}
 
 
 def _has_a_password(chain: list[Middleware]) -> bool:
     return any(entry.kind in PASSWORDS for entry in chain)
 
 
-def check_urls(
-    declared: Services, hosts: Collection[str] | None = None, timeout: float = 0
-) -> list[UrlResult]:
-    """Check the URLs on these hosts (default: all), retrying failures for `timeout` seconds."""
-    own = [
-        check
-        for check in checks(declared)
-        if hosts is None or urlsplit(check.url).hostname in hosts
-    ]
-    return urls.check(own, timeout=timeout)
+def check_urls(declared: Services, header: str = "", timeout: float = 0) -> list[UrlResult]:
+    """Request each URL once, and retry failures for `timeout` seconds."""
+    return urls.check(checks(declared, header=header), timeout=timeout)
 
 
-def failing_urls(declared: Services, hosts: Collection[str]) -> list[str]:
-    """Return the URLs that fail two consecutive checks. A single error may be transient."""
-    failing = {
-        result.url for result in check_urls(declared, hosts) if result.error and result.connected
-    }
-    if failing:
+def sample_twice(url_checks: Sequence[UrlCheck]) -> list[UrlResult]:
+    """Request each URL, and once more if it fails. This is for a run that must not wait."""
+    results = {result.url: result for result in urls.check(url_checks)}
+    failed = {url for url, result in results.items() if result.error and result.connected}
+    if failed:
         time.sleep(PAUSE_SECONDS)
-        failing &= {result.url for result in check_urls(declared, hosts) if result.error}
-    return sorted(failing)
+        again = urls.check([check for check in url_checks if check.url in failed])
+        results |= {result.url: result for result in again}
+    return list(results.values())
 
 
 def run(
-    declared: Services, hosts: Collection[str], new_hosts: Collection[str], report: Report
+    url_checks: Sequence[UrlCheck],
+    report: Report,
+    *,
+    new_hosts: Collection[str] = (),
+    has_dead_nodes: bool = False,
 ) -> list[UrlResult]:
-    """Poll until every URL is healthy or has timed out. Return the last results."""
-    began = time.monotonic()
-    report("smoke test")
-    while True:
-        results = check_urls(declared, hosts)
-        waited = time.monotonic() - began
-        failing = [
-            result for result in results if result.error and waited < _timeout(result, new_hosts)
-        ]
-        if not failing:
-            return results
-        report(f"smoke test: {failing[0].url}: {failing[0].error}")
-        time.sleep(PAUSE_SECONDS)
+    """Request the URLs until each has passed or failed, and return the result of each.
+
+    `streak.verdict` judges each required path on one host. Any other URL must work once.
+    """
+    paths = required_paths(url_checks)
+    series = {
+        check.url: _Series(
+            check,
+            needs_a_streak=check in paths,
+            is_new=urlsplit(check.url).hostname in new_hosts,
+            ignores_timeouts=has_dead_nodes,
+            interval=len(paths) * max(check.interval, 1 / streak.REQUESTS_PER_SECOND),
+        )
+        for check in url_checks
+    }
+    line = "smoke test"
+    report(line)
+    while pending := [own for own in series.values() if not own.result()]:
+        now = time.monotonic()
+        if due := [own.check for own in pending if own.due <= now]:
+            for result in urls.check(due):
+                series[result.url].add(result, now)
+                if result.error:
+                    line = f"smoke test: {result.url}: {result.error}"
+        else:
+            report(line)
+            time.sleep(min(PAUSE_SECONDS, *(own.due - now for own in pending)))
+    return [final for own in series.values() if (final := own.result())]
 
 
-def _timeout(result: UrlResult, new_hosts: Collection[str]) -> float:
-    is_new = urlsplit(result.url).hostname in new_hosts
-    return NEW_HOST_SECONDS if is_new and not result.reached_cluster else urls.TIMEOUT_SECONDS
+@dataclass
+class _Series:
+    """The requests for one URL."""
+
+    check: UrlCheck
+    needs_a_streak: bool
+    is_new: bool
+    ignores_timeouts: bool
+    interval: float
+    due: float = 0
+    began: float = 0
+    last: UrlResult | None = None
+    responses: list[UrlResult] = field(default_factory=list)
+    """The results that say something about the pods."""
+    obstacle: str = ""
+    """Why the latest of the other results does not."""
+
+    def add(self, result: UrlResult, sent: float) -> None:
+        may_be_a_dead_node = self.ignores_timeouts and not result.status
+        counts = result.reached_cluster and not result.blocked and not may_be_a_dead_node
+        if not self.last or (counts and self.is_new and not self.responses):
+            self.began = sent
+        if counts:
+            self.responses.append(result)
+        else:
+            self.obstacle = result.blocked or result.error
+        self.last = result
+        pause = PAUSE_SECONDS if result.error or result.blocked else 0
+        self.due = sent + max(self.interval, pause)
+
+    def result(self) -> UrlResult | None:
+        """Return the final result, or None if it needs more requests."""
+        last, seconds = self.last, time.monotonic() - self.began
+        failures = [response for response in self.responses if response.error]
+        if not last or (last.blocked and last.status != 429):  # Only a rate limit ends by itself.
+            return last
+        if not (self.needs_a_streak and self.responses):
+            is_on_its_way = self.is_new and not last.reached_cluster
+            timeout = NEW_HOST_SECONDS if is_on_its_way else urls.TIMEOUT_SECONDS
+            return None if (last.error or last.blocked) and seconds < timeout else last
+        verdict = streak.verdict([not response.error for response in self.responses], seconds)
+        if verdict == "wait":
+            return None
+        is_cut_short = self.obstacle and len(self.responses) < streak.IN_A_ROW
+        if is_cut_short and len(failures) < 3:
+            return replace(last, error="", blocked=self.obstacle)
+        if verdict == "pass":
+            return self.responses[-1]
+        count = f"{len(failures)} of {len(self.responses)} requests failed"
+        return replace(failures[-1], error=f"{failures[-1].error} ({count})")
 
 
-def judge(results: list[UrlResult], failing_before: Collection[str]) -> list[str]:
-    """Raise OpsError if this deploy broke a URL.
+def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str = "") -> list[str]:
+    """Raise OpsError if this run broke a URL. `anyway` says how to accept a rejected login.
 
     Return warnings for the URLs that were already failing or could not be checked.
     """
     warnings = []
     for result in results:
         if result.blocked or not result.connected:
-            warnings.append(f"{result.url} was not checked: {result.blocked or result.error}")
-        elif result.url in failing_before and result.error not in ("", health.OPEN):
+            fix = f"\n  fix: {login_fix()}" if result.blocked == LOGIN_REJECTED else ""
+            warnings.append(f"{result.url} was not checked: {result.blocked or result.error}{fix}")
+        elif result.url in failing_before and result.error and health.OPEN not in result.error:
             warnings.append(f"{result.url} fails, as it did before: {result.error}")
         elif result.error:
             what = f"the smoke test failed: {result.url}: {result.error}"
-            if result.reached_cluster:
-                raise ReleaseError(what, service=result.service_name)
-            raise PlatformError(what)
+            if not result.reached_cluster:
+                raise PlatformError(what)
+            if result.is_required:
+                what += advice(result.service_name, result.rejects_login, anyway)
+            raise ReleaseError(what, service=result.service_name)
     return warnings
+
+
+def advice(service: str, rejects_login: bool, anyway: str) -> str:
+    """Return the end of the error about a required path. `--no-verify` accepts only a login."""
+    if rejects_login:
+        return f"\n  It rejects {LOGIN_HEADER}, which worked before this release.{anyway}"
+    return f"\n  If the path has changed, update honeydue:services.{service}.smokeTest"

@@ -28,6 +28,13 @@ func main() {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
+	http.HandleFunc("GET /api/me", func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Token rehearsal-token" {
+			http.Error(w, "log in first", http.StatusUnauthorized)
+			return
+		}
+		fmt.Fprintln(w, "the test account")
+	})
 	http.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "honeyDue")
 	})

@@ -23,6 +23,7 @@ from honeydue.alerts.expiries import expiries
 from honeydue.alerts.monitor import Alert, Config, Monitor
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health import Problem
+from honeydue.health.urls import request_headers
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.suggest import Shell
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
@@ -56,6 +57,8 @@ class World:
     def __init__(self) -> None:
         self.now = START
         self.log: list[tuple[datetime, int]] = []
+        self.users_per_minute = 30
+        self.own_requests = 0
         self.urgent_alert, self.warning_alert = Alert(), Alert()
         self.heal()
 
@@ -75,7 +78,9 @@ class World:
         if (kind := path.partition("?")[0].rpartition("/")[2]) != "log":
             return json.dumps({"items": self.objects[kind]})
         entry = {"ServiceAddr": "10.42.0.5:80", "Duration": 1, "RequestPath": "/reset/s3cret"}
-        return "\n".join(
+        own = entry | {"StartUTC": self.now.isoformat(), "DownstreamStatus": 200}
+        own["request_Content-Type"] = request_headers()["Content-Type"]
+        return f"{json.dumps(own)}\n" * self.own_requests + "\n".join(
             json.dumps(
                 entry
                 | {"StartUTC": at.isoformat(), "DownstreamStatus": status}
@@ -90,7 +95,7 @@ class World:
         pings = []
         for _ in range(minutes):
             self.now += MINUTE
-            self.log += [(self.now, self.status)] * 30
+            self.log += [(self.now, self.status)] * self.users_per_minute
             found = Monitor(CONFIG, self.get).problems(self.now)
             own = [problem for problem in found if problem.urgent == urgent]
             alert = self.urgent_alert if urgent else self.warning_alert
@@ -370,3 +375,19 @@ def test_a_dropped_ping_is_noticed_and_its_url_stays_secret(tmp_path: Path) -> N
     assert monitor.ping(f"{listener.url}/{'f' * 36}", True, "") == "the ping was dropped"
     listener.stop()
     assert monitor.ping("http://127.0.0.1:1/s3cret", True, "") == "ConnectionRefusedError"
+
+
+def test_our_own_requests_do_not_dilute_failures_and_a_rollback_clears_them_without_users() -> None:
+    world = World()
+    world.own_requests, world.users_per_minute, world.status = 400, 3, 500
+    assert "users get errors" in world.after(5)[-1]
+    world.users_per_minute = 0
+    assert world.after(3)[-1] == ""
+
+
+def test_two_brief_scanners_do_not_page_although_no_request_follows_them() -> None:
+    world = World()
+    world.users_per_minute, world.clients = 0, 2
+    world.after(1)
+    world.log = [(world.now + MINUTE, 500)] * 40
+    assert world.after(6) == [""] * 6

@@ -203,12 +203,6 @@ def test_only_an_outage_that_lasts_and_that_no_deploy_has_caused_excuses_failure
     assert Baseline(outage, earlier=Counts(0, 50)).rejects(outage)
 
 
-def test_our_own_requests_for_a_path_that_already_failed_neither_reject_nor_excuse() -> None:
-    baseline = Baseline(requests(50, "failed", "/broken"), failing_paths=["/broken"])
-    assert baseline.rejects(requests(50, "failed"))
-    assert not Baseline(failing_paths=["/broken"]).rejects(requests(50, "failed", "/broken"))
-
-
 def any_requests(
     clients: list[str], outcomes: list[Outcome]
 ) -> strategies.SearchStrategy[list[Request]]:

@@ -125,7 +125,8 @@ def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
         *("api/version/", "/api/version/"),
     )
     init.init(Stack("prod", clone))
-    assert Stack("prod", clone).settings.services["api"].smoke_test == ("/api/version/",)
+    (request,) = Stack("prod", clone).settings.services["api"].smoke_test
+    assert request.path == "/api/version/"
     for check in CHECKS.values():
         assert [ping.is_success for ping in healthchecks.pings(check)] == [True, False]
     written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]

@@ -33,7 +33,7 @@ from tests.support.releases import (
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
-    *("alerts", "dns.manageZone"),
+    *("alerts", "dns.manageZone", "smokeTestHeader"),
     *("protect", "move", "operator", "cluster", "k3s", "database.backups", "verifySeconds"),
     *("dns.zoneId", "dns.zone", "dns.ssl", "dns.adminEmails"),
 }

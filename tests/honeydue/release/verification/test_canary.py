@@ -20,7 +20,7 @@ from honeydue.diagnostics.diagnosis import Kind, Objects, diagnose
 from honeydue.errors import OpsError, ReleaseError
 from honeydue.local.waiting import no_report
 from honeydue.release.planning.plan import Plan
-from honeydue.release.verification import canary, canary_probe, observation
+from honeydue.release.verification import canary, canary_probe, observation, smoke_test
 from honeydue.release.verification.observation import Verification
 from tests.support.fake_api import FakeApi
 from tests.support.fake_rollout import LOG, PATH, FakeRollout
@@ -165,7 +165,8 @@ def simulate(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Simulate:
 
 def deploy(cluster: FakeRollout, image: str, plan: Plan | None = None) -> None:
     plan = plan or after({}).plan(RELEASE)
-    verification = Verification(cluster, plan, plan.release.hosts)
+    paths = smoke_test.required_paths(smoke_test.checks(plan.settings.services))
+    verification = Verification(cluster, plan, paths)
     verification.start(no_report)
     cluster.apply(image)
     verification.roll_out("api", no_report)
@@ -218,7 +219,7 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     cluster = simulate(replicas=1)
 
     def respond(_: object, request: httpx.Request) -> httpx.Response:
-        return httpx.Response(cluster.serve(request.url.path))
+        return httpx.Response(cluster.serve(request.url.path, request.headers["Content-Type"]))
 
     def without_a_thread(target: Callable[..., None], args: Any, **_: bool) -> SimpleNamespace:
         return SimpleNamespace(start=lambda: target(*args))
@@ -227,7 +228,7 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond)
     monkeypatch.setattr(canary_probe, "Thread", without_a_thread)
     plan = after({}).plan(edited(RELEASE, {"services.api.smokeTest": [PATH]}))
-    with pytest.raises(ReleaseError):
+    with pytest.raises(ReleaseError, match=r"services\.api\.smokeTest\n"):
         deploy(cluster, image, plan)
     assert cluster.running == {"old": 1}
     deploy(cluster, "fixed", plan)

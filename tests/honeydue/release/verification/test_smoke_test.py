@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from dataclasses import astuple, replace
+from dataclasses import replace
 
 import pytest
 from werkzeug.utils import redirect
@@ -28,6 +28,10 @@ def site() -> Iterator[str]:
     def respond(request: Request) -> Response:
         if request.path == "/hang":
             time.sleep(2)
+        if request.path == "/me":
+            return Response(status=200 if request.headers.get("X-Token") == "valid" else 401)
+        if request.path == "/cached":  # This cache ignores the query.
+            return Response(headers={"CF-Cache-Status": "HIT"})
         targets = {"/loop": "/loop", "/away": NOBODY, "/hang": "/200", "/login": "/200"}
         targets["/access"] = "https://team.cloudflareaccess.com/"
         if request.path in targets:
@@ -78,7 +82,9 @@ def test_a_route_with_a_password_must_ask_for_it(
         )
 
     monkeypatch.setattr(urls, "_request", at_the_site)
-    responses = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
+    responses = urls.check(
+        smoke_test.checks(settings_of(config).services, ["admin.myhoneydue.com"])
+    )
     assert [response.error for response in responses] == ["", health.OPEN if status == 200 else ""]
 
 
@@ -92,9 +98,38 @@ def test_a_required_path_must_itself_return_2xx_for_a_deploy_and_for_the_heartbe
     check = UrlCheck("api", f"{site}/{path}", is_required=is_required)
     (result,) = urls.check([check])
     assert (bool(result.error), bool(result.blocked)) == (fails, path == "access")
-    assert bool(monitor.check_url(*astuple(check))) == fails
+    assert bool(monitor.check_url("api", check.url, [], False, is_required=is_required)) == fails
 
 
 def test_a_required_path_behind_a_password_is_reported_as_not_checked(site: str) -> None:
     results = urls.check([UrlCheck("api", f"{site}/401", [401], is_required=True)])
     assert "was not checked" in smoke_test.judge(results, [])[0]
+
+
+@pytest.mark.parametrize(
+    ("path", "token", "warning"),
+    [
+        ("me", "valid", ""),
+        ("me", "expired", "smokeTestHeader"),
+        ("away", "valid", "smokeTestHeader"),  # The token must not follow this redirect.
+        ("cached", "valid", "cache"),
+        ("429", "valid", "rate limit"),
+    ],
+)
+def test_what_says_nothing_about_the_release_is_a_warning_for_a_deploy_and_the_heartbeat(
+    site: str, monkeypatch: pytest.MonkeyPatch, path: str, token: str, warning: str
+) -> None:
+    header, url = f"X-Token: {token}", f"{site}/{path}"
+    monkeypatch.setenv("LOGIN_HEADER", header)
+    check = UrlCheck("api", url, is_required=True, logs_in=True, header=header)
+
+    notes = smoke_test.judge(urls.check([check]), [])
+    problem = monitor.check_url("api", url, [], False, is_required=True, logs_in=True)
+
+    assert bool(notes) == bool(problem) == bool(warning)
+    if problem:
+        assert (warning in notes[0], warning in problem.cause, problem.urgent) == (
+            True,
+            True,
+            False,
+        )

@@ -1,0 +1,35 @@
+"""The one rule that judges a required path: before a deploy, on the canary, and afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+from typing import Final, Literal
+
+from honeydue.diagnostics import urls
+
+IN_A_ROW: Final = 10
+REQUESTS_PER_SECOND: Final = 7
+"""The limit for all paths together. The book's rule at Cloudflare allows ten."""
+
+
+def verdict(successes: Sequence[bool], seconds: float) -> Literal["pass", "fail", "wait"]:
+    """Judge a path by whether each of its responses was a 2xx, after it was requested for a time.
+
+    It passes with IN_A_ROW successes. If fewer fit in the time, it passes unless one has failed.
+    A path that may be recovering gets the same time again. It passes if it has then failed rarely,
+    or not in its last third.
+    """
+    if any(is_2xx and len(list(run)) >= IN_A_ROW for is_2xx, run in groupby(successes)):
+        return "pass"
+    if seconds < urls.TIMEOUT_SECONDS:
+        return "wait"
+    if not any(successes):
+        return "fail"
+    if all(successes):
+        return "pass"
+    rarely_fails = successes.count(False) <= min(2, len(successes) / 4)
+    if (successes[-1] or rarely_fails) and seconds < 2 * urls.TIMEOUT_SECONDS:
+        return "wait"
+    last_third = successes[2 * len(successes) // 3 :]
+    return "pass" if rarely_fails or all(last_third) else "fail"

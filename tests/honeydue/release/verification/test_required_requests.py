@@ -1,0 +1,205 @@
+"""Simulate required requests, with a fake clock and a fake HTTP transport."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import chain, cycle, pairwise
+from random import Random
+from types import SimpleNamespace
+from typing import Any, Final
+
+import httpx
+import pytest
+
+from honeydue.diagnostics import urls
+from honeydue.errors import ReleaseError
+from honeydue.local.waiting import no_report
+from honeydue.release.planning.next_steps import Situation, next_steps
+from honeydue.release.planning.summary import render, summarize
+from honeydue.release.verification import smoke_test, streak
+from rehearsal.cluster.certificates import self_signed
+from tests.support import sample
+from tests.support.program import rerun, shows
+from tests.support.provider_outputs import vendor
+from tests.support.recording import Recorded, plaintext
+from tests.support.releases import FIRST, TIME, after, edited, settings_of
+
+TOKEN: Final = "the-test-accounts-token"
+PATH: Final = "/api/tasks/"
+LOGIN: Final[dict[str, Any]] = {
+    "services.api.smokeTest": [{"path": PATH, "login": True}],
+    "smokeTestHeader": f"Authorization: Token {TOKEN}",
+}
+
+
+class Site:
+    """Responds to PATH with `status()`, where 0 is a timeout, and to other paths with 200."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.clock = 0.0
+        self.status: Callable[[], int] = lambda: 200
+        self.requests: list[tuple[float, httpx.Request]] = []
+        time = SimpleNamespace(monotonic=lambda: self.clock, sleep=self._sleep)
+        monkeypatch.setattr(smoke_test, "time", time)
+        monkeypatch.setenv("HONEYDUE_EDGE", "192.0.2.1:443")  # No name is looked up.
+        monkeypatch.setattr(httpx.HTTPTransport, "handle_request", self._respond)
+
+    def _sleep(self, seconds: float) -> None:
+        self.clock += seconds + 1e-6
+
+    def _respond(self, request: httpx.Request) -> httpx.Response:
+        self.requests.append((self.clock, request))
+        if status := self.status() if request.url.path == PATH else 200:
+            return httpx.Response(status)
+        self.clock += urls.RESPONSE_SECONDS
+        raise httpx.ReadTimeout("no response")
+
+    def verify(self, edits: Any = None, *, must_log_in: bool = False, **options: Any) -> list[str]:
+        settings = settings_of(edited(FIRST, LOGIN | (edits or {})))
+        hosts = ["api.myhoneydue.com", "admin.myhoneydue.com"]
+        checks = smoke_test.checks(settings.services, hosts, settings.login_header)
+        checks = [replace(check, login_must_work=must_log_in) for check in checks]
+        return smoke_test.judge(smoke_test.run(checks, no_report, **options), [], " --no-verify")
+
+
+@pytest.fixture
+def site(monkeypatch: pytest.MonkeyPatch) -> Site:
+    return Site(monkeypatch)
+
+
+def test_only_the_login_path_gets_the_token_and_no_url_can_be_cached(site: Site) -> None:
+    assert site.verify() == []
+    with_token = [request.url for _, request in site.requests if "Authorization" in request.headers]
+    assert {(url.scheme, url.path) for url in with_token} == {("https", PATH)}
+    assert len(set(with_token)) == streak.IN_A_ROW
+    assert 1 < site.clock < 2
+
+
+@pytest.mark.parametrize("statuses", [[200, 500], [404], [0], [200, 200, 0]])
+def test_a_path_that_keeps_failing_is_rejected_in_time_with_its_setting(
+    site: Site, statuses: list[int]
+) -> None:
+    site.status = cycle(statuses).__next__
+    with pytest.raises(ReleaseError, match=r"honeydue:services\.api\.smokeTest$"):
+        site.verify()
+    assert site.clock < 45
+
+
+def test_a_path_passes_once_its_database_is_awake(site: Site) -> None:
+    site.status = lambda: 503 if site.clock < 25 else 200
+    assert site.verify() == []
+
+
+@pytest.mark.parametrize("status", [0, 522])
+def test_a_dead_node_in_dns_is_not_the_releases_fault(site: Site, status: int) -> None:
+    site.status = cycle([200, 200, status]).__next__
+    notes = site.verify(has_dead_nodes=True)
+    assert bool(notes) == (status == 0), "after timeouts, too few responses fit in the time"
+
+
+@pytest.mark.parametrize("obstacle", [401, 429])
+def test_one_error_before_an_obstacle_is_no_failure(site: Site, obstacle: int) -> None:
+    site.status = chain([503], cycle([obstacle])).__next__
+    assert "was not checked" in site.verify()[0]
+
+
+def test_one_429_does_not_end_the_test_of_a_path(site: Site) -> None:
+    site.status = chain([429], cycle([500])).__next__
+    with pytest.raises(ReleaseError):
+        site.verify()
+
+
+def test_the_requests_stay_below_the_paths_rate_limit(site: Site) -> None:
+    limit = {"rateLimit": {"average": 5, "period": "1m"}}
+    assert site.verify({"services.api.middlewares": [limit]}) == []
+    times = [at for at, request in site.requests if request.url.path == PATH]
+    assert min(later - earlier for earlier, later in pairwise(times)) >= 12
+
+
+def test_a_rejected_login_fails_only_a_verified_deploy_before_which_it_worked(site: Site) -> None:
+    site.status = lambda: 401
+    assert "config set --secret honeydue:smokeTestHeader" in site.verify()[0]
+    with pytest.raises(ReleaseError, match=r"smokeTestHeader.*--no-verify"):
+        site.verify(must_log_in=True)
+
+    production, new = after({"release": "bbbbbbb"}, {}), edited(FIRST, {"release": "ccccccc"})
+    assert production.plan(new).required_logins(["url"]) == {"url"}
+    assert not production.plan(new).required_logins([])
+    assert not production.plan(new, no_verify=True).required_logins(["url"])
+    assert not production.plan_rollback().required_logins(["url"])
+
+
+def rejections(error_rate: float, asleep: float, latency: float) -> float:
+    """Return the share of deploys that fail on the canary, or in one of the two smoke tests."""
+    random = Random(1)
+
+    def passes(interval: float, pause: float) -> bool:
+        successes: list[bool] = []
+        seconds = 0.0
+        while (verdict := streak.verdict(successes, seconds)) == "wait":
+            successes.append(seconds >= asleep and random.random() >= error_rate)
+            seconds += interval if successes[-1] else max(interval, pause)
+        return verdict == "pass"
+
+    rate = streak.REQUESTS_PER_SECOND
+    on_the_canary, afterwards = (4 / rate, 0), (max(latency, 1 / rate), smoke_test.PAUSE_SECONDS)
+    stages = (on_the_canary, afterwards, afterwards)
+    return sum(not all(passes(*stage) for stage in stages) for _ in range(1000)) / 1000
+
+
+@pytest.mark.parametrize("latency", [0.1, 4])
+def test_half_broken_releases_are_rejected_and_good_ones_are_not(latency: float) -> None:
+    assert rejections(0.5, 0, latency) >= 0.95
+    assert rejections(0.01, 0, latency) < 0.01
+    assert rejections(0, 10, latency) < 0.01
+
+
+@pytest.mark.parametrize("backups", [{}, {"database.backups": False}])
+def test_what_a_startup_migration_broke_fails_the_rollback_and_the_backup_comes_last(
+    backups: dict[str, Any],
+) -> None:
+    edits = {"services.api.preDeploy": None, **backups}
+    production = after(edits | {"release": "bbbbbbb"}, edits)
+    bad = production.plan(edited(FIRST, edits | {"release": "badbad0"}))
+    rollback = production.run(bad, "fails").plan_rollback()
+    assert rollback.failing_before(["url"]) == ()
+
+    history = rollback.started(["url"], TIME).failed("url", "release", phase="verification")
+    (track,) = next_steps(Situation("prod", history))
+
+    commands = [step.command for step in track.advice.steps]
+    assert commands[0] == "ops deploy"
+    assert not any(command.startswith("ops rollback 1") for command in commands)
+    assert commands[-1].startswith("ops database restore backup3") == (not backups)
+
+
+def test_a_rollback_requests_the_paths_of_its_code_with_the_newest_token() -> None:
+    renamed = {"services.api.smokeTest": ["/v2"], "smokeTestHeader": "X-Token: new"}
+    production = after(LOGIN, renamed | {"release": "bbbbbbb"})
+    settings = production.plan_rollback(code_only=True).settings
+    assert [request.path for request in settings.services["api"].smoke_test] == [PATH]
+    assert settings.login_header == "X-Token: new"
+
+
+def test_a_new_token_is_no_release_and_is_not_shown() -> None:
+    plan = after({}).plan(edited(FIRST, {"smokeTestHeader": LOGIN["smokeTestHeader"]}))
+    assert (plan.has_revision, plan.deploys, plan.restarts) == (True, False, [])
+    assert TOKEN not in render(summarize(plan))
+
+
+@pytest.mark.usefixtures("vendors")
+def test_the_token_reaches_the_heartbeat_and_is_encrypted_everywhere(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def outputs(resource: Recorded) -> dict[str, Any]:
+        certificate, _ = self_signed("operator", ca=True)  # The heartbeat reads its expiry date.
+        return {**vendor(resource), "certPem": certificate.decode()}
+
+    alerts = {"urgentUrl": "https://checks.test/1", "warningUrl": "https://checks.test/2"}
+    changes = [sample.config(*item) for item in (LOGIN | {"alerts": alerts}).items()]
+    program = rerun(monkeypatch, *changes, outputs=outputs)
+    holders = {item.name for item in program.all("Secret") if shows(json.dumps(item.inputs), TOKEN)}
+    assert holders == {"heartbeat", "configuration-smoke-test"}
+    assert not shows(plaintext(program.requests), TOKEN)
