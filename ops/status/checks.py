@@ -325,7 +325,7 @@ def _failing_service(
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     running = snapshot.running_command
-    if running and running.is_local:
+    if (running and running.is_local) or snapshot.history.is_stale:
         return
     # A command on another machine, or a Pulumi update, may still be changing these objects.
     may_be_changing = bool(running or (pending_types(snapshot.state) and not snapshot.operation))

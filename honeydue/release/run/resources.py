@@ -45,6 +45,9 @@ class Resources:
         self._applied: set[pulumi.Resource] = set()
         self._ours: set[pulumi.Resource] = set()
         self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
+        self._drifted = [drift.urn for drift in plan.drifts]
+        self._updated: set[str] = set()
+        self._on_update = pulumi.ResourceHook("updated", lambda args: self._updated.add(args.urn))
         amend_all(self._watch)
 
     def _watch(self, args: Declaration) -> Amendment | None:
@@ -52,14 +55,16 @@ class Resources:
             self._ours.add(args.resource)
         if isinstance(args.resource, pulumi.CustomResource):
             self._declared[args.resource] = args
-        if not self._ignores(args):
+        if _is_among(args, self._frozen):
+            # An update would overwrite a manual change, or fail because the object is missing.
+            options = pulumi.ResourceOptions(ignore_changes=["*"])
+        elif _is_among(args, self._drifted):
+            # The object's version does not show an update that applies what is already live.
+            hooks = pulumi.ResourceHookBinding(before_update=[self._on_update])
+            options = pulumi.ResourceOptions(hooks=hooks)
+        else:
             return None
-        # An update would overwrite a manual change, or fail because the object is missing.
-        options = args.opts.merge(pulumi.ResourceOptions(ignore_changes=["*"]))
-        return Amendment(args.props, options)
-
-    def _ignores(self, args: Declaration) -> bool:
-        return any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._frozen)
+        return Amendment(args.props, args.opts.merge(options))
 
     def warn_of_foreign(self) -> None:
         """Warn once about the resources that the operator has added to the program."""
@@ -90,7 +95,7 @@ class Resources:
             return True
         if not exists:
             return False
-        if self._ignores(self._declared[resource]):
+        if _is_among(self._declared[resource], self._frozen):
             return True
         inputs = self._declared[resource].props
         names = [name for name in ("metadata", "triggers") if inputs.get(name)]
@@ -111,7 +116,7 @@ class Resources:
                 version = metadata.get("resource_version") or metadata["resourceVersion"]
                 if version == before[urn]["metadata"]["resourceVersion"]:
                     found.add(urn)
-        return found
+        return found - self._updated
 
     async def object_names(self) -> set[tuple[str, str]]:
         """Return the kind and name of every declared Kubernetes object."""
@@ -120,6 +125,10 @@ class Resources:
         ids = await asyncio.gather(*(value_of(item.id) for item in objects))
         pairs = zip(kinds, ids, strict=True)
         return {(kind, id_.rpartition("/")[2]) for kind, id_ in pairs if id_}
+
+
+def _is_among(args: Declaration, urns: Iterable[str]) -> bool:
+    return any(urn.endswith(f"{args.type_}::{args.name}") for urn in urns)
 
 
 def _is_frozen(drift: Drift, plan: Plan) -> bool:

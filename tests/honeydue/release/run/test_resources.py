@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import pulumi
 import pytest
 from pulumi_kubernetes.apps import v1 as apps
 
+from honeydue.clients.pulumi.internals import Declaration, amend_all
 from honeydue.clients.pulumi.state import State
 from honeydue.release.run.resources import Resources
 from tests.support.recording import record
@@ -29,3 +31,32 @@ def test_a_stopped_worker_stays_stopped_unless_the_run_deploys(
             apps.Deployment(name, spec={"selector": {}, "template": {}})
 
     assert {item.name for item in record(program) if item.ignore_changes == ("*",)} == frozen
+
+
+@pytest.mark.parametrize("is_updated", [True, False])
+def test_an_update_that_was_already_live_is_not_reverted_as_drift(is_updated: bool) -> None:
+    """After a refresh, the state has the live object's version, and such an update keeps it."""
+    type_ = "kubernetes:apps/v1:Deployment"
+    urn = f"urn:pulumi:prod::honeydue::pulumi:pulumi:Stack${type_}::worker"
+    production = replace(after({}), drifts=(replace(scaled("worker", 0), urn=urn),))
+    outputs = {"metadata": {"resourceVersion": "7"}}
+    to_revert: set[str] = set()
+
+    def update(args: Declaration) -> None:
+        for hook in getattr(args.opts.hooks, "before_update", ()):
+            hook(pulumi.ResourceHookArgs(urn, "worker", args.name, type_))
+
+    def program() -> None:
+        plan = production.plan(edited(FIRST, {"release": "bbbbbbb"}))
+        resources = Resources(plan, State([{"urn": urn, "type": type_, "outputs": outputs}]))
+        if is_updated:
+            amend_all(update)
+        worker = apps.Deployment("worker", spec={"selector": {}, "template": {}})
+
+        async def check() -> None:
+            to_revert.update(await resources.untouched([worker], [urn]))
+
+        pulumi.export("checked", pulumi.Output.from_input(check()))
+
+    record(program, stack="prod", outputs=lambda _: outputs)
+    assert to_revert == (set() if is_updated else {urn})
