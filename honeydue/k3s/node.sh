@@ -61,16 +61,19 @@ install_k3s() {
   if [ -x "$target" ] && is_k3s "$target"; then return; fi
   mkdir -p "$(dirname "$target")"
   log "downloading K3s $K3S_VERSION"
+  # Retry after 30 s below 100 kB/s. curl can discard a partial download only with --output.
   curl --fail --silent --show-error --location --retry 5 --retry-connrefused \
-    "https://github.com/k3s-io/k3s/releases/download/${K3S_VERSION/+/%2B}/k3s" >"$download"
+    --connect-timeout 30 --speed-limit 100000 --speed-time 30 --output "$download" \
+    "https://github.com/k3s-io/k3s/releases/download/${K3S_VERSION/+/%2B}/k3s"
   if ! is_k3s "$download"; then
     rm -f "$download"
     die "the K3s binary does not match sha256 $K3S_SHA256: not installed"
   fi
   chmod 0755 "$download"
-  mv "$download" "$target"
   ln -sf k3s "$root/usr/local/bin/kubectl"
   ln -sf k3s "$root/usr/local/bin/crictl"
+  # This is last, so that an interrupted installation is repeated.
+  mv "$download" "$target"
 }
 
 is_k3s() { printf '%s  %s\n' "$K3S_SHA256" "$1" | sha256sum --check --status; }

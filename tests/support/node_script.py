@@ -11,7 +11,10 @@ from honeydue.k3s import cloud_init
 from tests.support.boots import boot
 
 CURL = r"""
-for word in "$@"; do case "$word" in https://*) url="$word" ;; esac; done
+while [ $# -gt 0 ]; do
+  case "$1" in https://*) url="$1" ;; --output) exec >"$2" ;; esac
+  shift
+done
 name="$(printf '%s' "${url#https://}" | sed 's/:6443//' | tr / _)"
 file="$ROOT/answers/$name"
 [ -e "$file" ] || exit 7

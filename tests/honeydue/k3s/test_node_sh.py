@@ -14,6 +14,7 @@ from tests.support.node_script import Machine
 
 SCRIPT = Path(cloud_init.__file__).with_name("node.sh")
 NIC = "3: enp7s0    inet 10.10.1.12/32 brd 10.10.1.12 scope global dynamic enp7s0\n"
+DOWNLOAD = "github.com/k3s-io/k3s/releases/download/v1.2.3%2Bk3s1/k3s"
 BINARY = b"#!/bin/sh\n"
 SHA256 = hashlib.sha256(BINARY).hexdigest()
 
@@ -86,19 +87,34 @@ def test_a_missing_private_address_is_reported(machine: Machine) -> None:
 
 
 def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine) -> None:
-    address = "github.com/k3s-io/k3s/releases/download/v1.2.3%2Bk3s1/k3s"
-    machine.set_response(address, b"evil")
+    machine.set_response(DOWNLOAD, b"evil")
     result = machine.run("install", K3S_SHA256=SHA256)
     assert result.returncode == 1
     assert f"the K3s binary does not match sha256 {SHA256}: not installed" in result.stderr
     installed = machine.root / "usr/local/bin/k3s"
     assert not installed.exists()
-    machine.set_response(address, BINARY)
+    machine.set_response(DOWNLOAD, BINARY)
     machine.must("install")
     assert installed.read_bytes() == BINARY
     before = machine.calls("curl")
     machine.must("install")
     assert machine.calls("curl") == before
+
+
+def test_the_download_has_a_stall_limit(machine: Machine) -> None:
+    machine.set_response(DOWNLOAD, BINARY)
+    machine.must("install", K3S_SHA256=SHA256)
+    (call,) = machine.calls("curl")
+    assert {"--connect-timeout", "--speed-limit", "--speed-time", "--output"} <= set(call.split())
+
+
+@pytest.mark.parametrize("command", ["chmod", "ln", "mv"])
+def test_an_interrupted_installation_of_k3s_is_repeated(machine: Machine, command: str) -> None:
+    machine.set_response(DOWNLOAD, BINARY)
+    machine.stub(command, 'rm "$0"; exit 1')
+    assert machine.run("install", K3S_SHA256=SHA256).returncode == 1
+    machine.must("install")
+    assert (machine.root / "usr/local/bin/kubectl").read_bytes() == BINARY
 
 
 # --- join ---
