@@ -6,8 +6,9 @@ replaces `current` with that package's implementation.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from honeydue.clients.cloudflare import Record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
@@ -39,6 +40,10 @@ class OldCluster:
     def unfinished_move(self, stack: Stack) -> str:
         """Return the command line that resumes an unfinished `ops move`, or else ""."""
         return ""
+
+    def record_ids(self, stack: Stack, records: Sequence[Record]) -> set[str]:
+        """Return the IDs of those DNS records that point to the old cluster during a move."""
+        return set()
 
     def expected(self, stack: Stack, cluster: Cluster) -> Expected:
         """Return a function that adjusts declared manifests before they are checked for drift.

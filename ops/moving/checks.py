@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
+from honeydue.clients.cloudflare import Record, is_ours
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
@@ -61,6 +62,16 @@ def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator
             yield from _workers(serving=old, idle=new)
         else:
             yield from _workers(serving=new, idle=old)
+
+
+def old_record_ids(stack: Stack, records: Sequence[Record]) -> set[str]:
+    """Return the IDs of the unmanaged DNS records, except those of hosts that have been moved."""
+    if not (move := progress.of(stack)):
+        return set()
+    moved: set[str] = set()
+    if move.users == "new":
+        moved = {record.name for record in records if is_ours(record)}
+    return {record.id for record in records if not is_ours(record) and record.name not in moved}
 
 
 def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from honeydue.clients.cloudflare import Record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
@@ -25,6 +26,9 @@ class _OldCluster(old_cluster.OldCluster):
 
     def unfinished_move(self, stack: Stack) -> str:
         return progress.unfinished(stack)
+
+    def record_ids(self, stack: Stack, records: Sequence[Record]) -> set[str]:
+        return checks.old_record_ids(stack, records)
 
     def expected(self, stack: Stack, cluster: Cluster) -> Expected:
         return progress.scaling(stack, cluster).expected

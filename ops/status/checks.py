@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from honeydue import health, suggest
 from honeydue.alerts.expiries import expiries
-from honeydue.clients.cloudflare import node_of_record, public_name
+from honeydue.clients.cloudflare import CONSOLE, Record, node_of_record, public_name
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
@@ -366,24 +366,41 @@ def _symptom(drift: Drift) -> str:
 
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    """Report DNS records that were renamed or deleted.
+    """Report DNS records that were added, renamed or deleted.
 
     `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.
     """
     planned = _records_of_ready_nodes(snapshot)
-    if not planned or snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
-        return
-    if snapshot.history.interrupted_rebuild:  # It will put its nodes back.
+    if not planned or snapshot.history.interrupted_rebuild:  # It will adopt and rename records.
         return
     zone = snapshot.stack.settings.cloudflare(optional=True)
     try:
-        names = {record.id: record.name for record in zone.records()}
+        records = zone.records()
     except OpsError as error:
         yield unreachable("Cloudflare's API", error, critical=False)
         return
+    yield from _unknown_records(snapshot, records)
+    if snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
+        return
+    names = {record.id: record.name for record in records}
     if changed := planned.items() - names.items():
         cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
         yield Finding("DNS", "changed", "", cause, "", kind=Kind.DRIFT)
+
+
+def _unknown_records(snapshot: Snapshot, records: Sequence[Record]) -> Iterator[Finding]:
+    """Report our hosts' records that are not in the state. A comment can be copied, an ID not."""
+    known = {entry["id"] for entry in snapshot.resources if entry["type"].endswith("DnsRecord")}
+    known |= old_cluster.current.record_ids(snapshot.stack, records)
+    hosts = {host for service in snapshot.services.values() for host in service.hosts}
+    fix = f"delete it at {CONSOLE}. If you do not know who added it, see docs/stolen-laptop.md"
+    if snapshot.running_command or pending_types(snapshot.state) or snapshot.history.is_stale:
+        fix = f"the state may be incomplete. Unless that is the address of one of your nodes, {fix}"
+    for record in records:
+        if record.name in hosts and record.id not in known:
+            detail = f"{record.name} {record.type} {record.content}"
+            cause = "it is not in Pulumi's state, and can receive your users' requests"
+            yield Finding("DNS", "unknown record", detail, cause, fix)
 
 
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:

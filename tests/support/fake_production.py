@@ -508,6 +508,12 @@ class FakeProduction:
     def server(self, name: str) -> dict[str, Any]:
         return dict(self.all("servers")[name])
 
+    def findings(self) -> list[dict[str, Any]]:
+        """Run `ops status`, and return its findings."""
+        self.ops("status --json")
+        status, _ = json.JSONDecoder().raw_decode(self.output, self.output.index("{"))
+        return list(status["findings"])
+
     def in_dns(self) -> list[str]:
         """Return the nodes that Cloudflare sends users to."""
         return sorted(_node_of(record) for record in self._records() if record["name"] == HOST)

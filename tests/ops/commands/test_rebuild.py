@@ -6,7 +6,6 @@ also checks that strangers' servers and records are unchanged; see `FakeProducti
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from itertools import cycle
 
@@ -339,8 +338,7 @@ def test_a_rejected_probe_of_the_cloudflare_token_only_warns(prod: FakeProductio
 
 def fixes(prod: FakeProduction) -> list[str]:
     """Return the fixes that `ops status` gives for nodes and servers."""
-    prod.ops("status --json")
-    findings = json.JSONDecoder().raw_decode(prod.output, prod.output.index("{"))[0]["findings"]
+    findings = prod.findings()
     about_nodes = [item for item in findings if item["about"].startswith(("honeydue-", "DNS"))]
     return [item["fix"] for item in about_nodes if item["fix"]]
 

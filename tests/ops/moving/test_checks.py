@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from honeydue.diagnostics.diagnosis import Finding
 from ops.moving import progress
+from ops.status.checks import CLUSTER_CHECKS
+from ops.status.snapshot import Snapshot
 from tests.ops.moving.two_clusters import TwoClusters
+from tests.support.fake_production import HOST, FakeProduction
 
 pytestmark = pytest.mark.gate
 
@@ -49,3 +53,20 @@ def test_a_clone_from_before_the_move_is_told_to_pull(clusters: TwoClusters) -> 
     (finding,) = clusters.findings()
     assert finding.about == progress.MOVE
     assert "git pull" in finding.fix
+
+
+def test_an_unmanaged_record_is_the_old_clusters_only_until_its_host_has_moved(
+    clusters: TwoClusters, prod: FakeProduction
+) -> None:
+    def reported() -> list[str]:
+        snapshot = Snapshot(prod.stack, state=prod.stack.backend.state())
+        lines = CLUSTER_CHECKS["DNS"](snapshot, prod.cluster)
+        details = [line.message for line in lines if isinstance(line, Finding)]
+        return [detail.split()[-1] for detail in details if detail]
+
+    clusters.move()
+    assert prod.ops("move --back --yes") == 0
+    assert reported() == []
+    clusters.move()
+    prod.clouds.add_record(HOST, "192.0.2.66", "")
+    assert reported() == ["192.0.2.66"]

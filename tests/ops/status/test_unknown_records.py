@@ -1,0 +1,22 @@
+"""`ops status` reports the DNS records that send our users to somebody else."""
+
+import pytest
+
+from tests.support.fake_production import HOST, FakeProduction
+
+
+@pytest.mark.parametrize(
+    ("address", "comment"),
+    [("192.0.2.66", "honeydue-1, made by Pulumi stack prod"), ("2001:db8::66", "")],
+)
+def test_a_record_that_the_state_lacks_is_reported_and_kept(
+    prod: FakeProduction, address: str, comment: str
+) -> None:
+    prod.clouds.add_record(HOST, address, comment)
+    before = prod.snapshot()
+
+    (finding,) = (found for found in prod.findings() if found["about"] == "DNS")
+
+    assert finding["critical"]
+    assert address in finding["message"]
+    assert prod.snapshot() == before
