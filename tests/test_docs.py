@@ -153,6 +153,8 @@ def test_the_stolen_laptop_runbook_lists_every_secret_setting() -> None:
         for place, field in fields(Settings).items()
         if is_secret(field) and place != ("inherited",)  # not a credential
     }
+    secrets.remove("secrets")  # Setting the map itself would overwrite every secret in it.
+    secrets.add("secrets.NAME")
     page = (REPOSITORY / "docs/stolen-laptop.md").read_text()
     assert set(re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)) == secrets
 
