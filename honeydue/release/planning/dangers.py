@@ -39,6 +39,7 @@ class DangerKind(Enum):
     LOST_PROTECTION = auto()
     REMOVED_HOST = auto()
     REMOVED_SAFEGUARD = auto()
+    BACKUP_PASSWORD = auto()
     DELETED_RESOURCE = auto()
     SECOND_CLUSTER = auto()
 
@@ -69,6 +70,7 @@ def dangers(plan: Plan) -> list[Danger]:
         for host in sorted(live.hosts - plan.release.hosts):
             found.append(Danger(DangerKind.REMOVED_HOST, f"host {host} will be removed"))
     found += _removed_safeguards(plan)
+    found += _new_backup_password(plan)
     if plan.target:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
         found += _failed_updates(plan)
@@ -160,6 +162,21 @@ def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
         was_on = is_configured(plan.history.infrastructure, path)
         if was_on and not is_configured(plan.settings.config, path):
             yield Danger(DangerKind.REMOVED_SAFEGUARD, f"the {name} will be removed")
+
+
+def _new_backup_password(plan: Plan) -> Iterator[Danger]:
+    def is_changed(key: str) -> bool:
+        path = f"{changes.BACKUPS}.{key}"
+        old = changes.value(plan.history.infrastructure, path)
+        return as_text(old) != as_text(changes.value(plan.settings.config, path))
+
+    if is_changed("password") and not (is_changed("endpoint") or is_changed("bucket")):
+        yield Danger(
+            DangerKind.BACKUP_PASSWORD,
+            "the backups' password will change, but their bucket will not. Every backup and "
+            "restore will fail, unless restic already accepts the new password there",
+            Step(f"set {changes.BACKUPS}.password back, or also set a new bucket"),
+        )
 
 
 def _unwanted_commits(plan: Plan) -> Iterator[Danger]:

@@ -221,6 +221,28 @@ def test_removing_the_alerts_is_dangerous() -> None:
     assert kinds(plan) == [DangerKind.REMOVED_SAFEGUARD]
 
 
+def test_a_new_backup_password_is_dangerous_only_for_the_same_repository() -> None:
+    backups = {
+        "endpoint": "s3.vendor.net",
+        "region": "eu",
+        "bucket": "backups",
+        "accessKey": "an-access-key",
+        "secretKey": "a-secret-key",
+        "password": "q7Zk2Lw9Xv4Rb8Nc1Ty6Hs3Jd5Mf0GpAeUo",
+    }
+    new = {"password": backups["password"][::-1]}
+    production = after({"database.backups": backups})
+
+    def plan(change: dict[str, str]) -> Plan:
+        return production.plan(edited(FIRST, {"database.backups": backups | change}))
+
+    assert kinds(plan(new)) == [DangerKind.BACKUP_PASSWORD]
+    assert not kinds(plan(new | {"bucket": "another"}))
+    assert not kinds(plan(new | {"endpoint": "s3.another.net"}))
+    assert not kinds(plan({"secretKey": "another-secret-key"}))
+    assert not kinds(after({"database.backups": False}).plan(plan(new).settings.config))
+
+
 def test_only_the_migration_gets_the_direct_host() -> None:
     edits = {"database.directHost": "pg.vendor.net:6000", "services.api.database": {"URL": "url"}}
     plan = Production().plan(edited(FIRST, edits))
