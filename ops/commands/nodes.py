@@ -1,4 +1,4 @@
-"""`ops nodes`: lists the nodes, and maintains them without downtime.
+"""`ops nodes`: lists the nodes, and maintains them one at a time.
 
     upgrade [v1.37] upgrades K3s, Ubuntu and Traefik on every outdated node
     restart [NAME]  reboots one or all nodes, which makes K3s renew its certificates
@@ -17,9 +17,11 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Annotated, Final
 
 import typer
+from lightkube.resources.core_v1 import Pod
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Node
+from honeydue.clients.kubernetes.objects import label, node_of
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
@@ -192,6 +194,7 @@ def run(
         # Managers go first: Kubernetes does not support a kubelet newer than the API server.
         order = sorted(steps, key=lambda name: (name not in managers, name))
         rebuilt = _check_rebuilt_nodes(stack, maintenance, steps)
+        _announce_downtime(stack, order)
         if not _confirm_plan(order, steps, yes=yes):
             return False
         version = str(maintenance.k3s)
@@ -233,6 +236,18 @@ def _check_rebuilt_nodes(
             )
             raise OpsError(what, "rerun the command later") from None
     return rebuilt
+
+
+def _announce_downtime(stack: Stack, nodes: Collection[str]) -> None:
+    """Warn of each public service whose only pod will be evicted from one of these nodes."""
+    evicted = {label(pod) for pod in stack.connect().all(Pod) if node_of(pod) in nodes}
+    for name, service in stack.services_of(stack.history()).items():
+        if name in evicted and service.hosts and service.replicas == 1:
+            warning = (
+                f"{name} has one replica, so it will be unavailable at {', '.join(service.hosts)} "
+                "each time its node is drained, until a new pod is ready."
+            )
+            print(paint(warning, "yellow"))
 
 
 def _confirm_plan(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:

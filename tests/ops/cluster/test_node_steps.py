@@ -9,12 +9,12 @@ import httpx2
 import pytest
 import requests
 
-from honeydue.clients.kubernetes.client import Response
+from honeydue.clients.kubernetes.client import NAME, Response
 from honeydue.hetzner import outage
 from honeydue.k3s.releases import CARRIED
 from honeydue.local import waiting
 from tests.support.fake_cluster import pod
-from tests.support.fake_production import NODES, REGISTRY, FakeProduction
+from tests.support.fake_production import HOST, NODES, REGISTRY, FakeProduction
 from tests.support.fake_pulumi import resource, secret
 
 REPLACE = "nodes replace honeydue-2 --yes"
@@ -313,3 +313,12 @@ def test_a_server_that_never_joined_can_be_reinstalled(prod: FakeProduction) -> 
     del prod.cluster.listed["honeydue-2"]
     assert prod.ops(REPLACE) == 0
     assert prod.events == reinstalled("honeydue-2")
+
+
+@pytest.mark.parametrize(("node", "is_announced"), [("honeydue-2", True), ("honeydue-3", False)])
+def test_the_downtime_of_a_single_replica_is_announced_before_the_confirmation(
+    prod: FakeProduction, node: str, is_announced: bool
+) -> None:
+    prod.cluster.pods = [pod("api-1", "honeydue-2", **{NAME: "api"})]
+    prod.ops(f"nodes restart {node}", typed=["n"])
+    assert (HOST in prod.output, prod.events) == (is_announced, [])
