@@ -15,6 +15,7 @@ from honeydue.config.changes import value
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
+from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import WAIT_FOR_HETZNER
 from ops.cluster import losses
 from ops.cluster.losses import Losses
@@ -52,8 +53,15 @@ class Survey:
             None if self.cluster_error else readiness,
             gone=gone,
             off=self.losses.off,
-            unreachable=self.unreachable,
+            unreachable=self.unreachable - self.unreachable_majority,
         )
+
+    @property
+    def unreachable_majority(self) -> set[str]:
+        """The Ready managers that time out, if they are a majority. The quorum shows they run."""
+        managers = [node for node in self.nodes.values() if node.manager]
+        ready = {node.name for node in managers if node.ready and node.name in self.unreachable}
+        return ready if 2 * len(ready) > len(managers) else set()
 
     @property
     def removed(self) -> list[str]:
@@ -123,7 +131,7 @@ def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
         cause = "Cloudflare still sends users to it"
         if survey.hetzner_error:
             cause += ". A rebuild will take it out of DNS, although it cannot finish now"
-        fix = suggest.ops("rebuild")
+        fix = _after_another_network(survey, name, suggest.ops("rebuild"))
         yield Finding(name, "down", problems[name], cause, fix, kind=Kind.NODE)
 
     if survey.maintenance:  # It is reported by itself, unless it is running.
@@ -132,11 +140,28 @@ def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
     blocks_a_rebuild = survey.cluster_error and not (survey.to_take_out or survey.losses.off)
     kind = Kind.ACCESS if blocks_a_rebuild else Kind.NODE
     for name in sorted(problems.keys() - reported - in_dns):
-        yield Finding(name, "unhealthy", problems[name], *_remedy(stack, survey, name), kind=kind)
+        cause, fix = _remedy(stack, survey, name)
+        fix = _after_another_network(survey, name, fix)
+        yield Finding(name, "unhealthy", problems[name], cause, fix, kind=kind)
+
+
+def _after_another_network(survey: Survey, name: str, fix: str) -> str:
+    """Put a check of this machine's network before the fix, if the node is Ready but silent."""
+    node = survey.nodes.get(name)
+    if not node or not node.ready or node.responds or name in survey.losses.off:
+        return fix
+    return (
+        f"{name} is Ready, so first try another network, such as your phone's: "
+        f"{suggest.ops('allow-ip')} && {suggest.ops('status')}{NEXT_LINE}"
+        f"if it does not respond there either: {fix}"
+    )
 
 
 def _remedy(stack: Stack, survey: Survey, name: str) -> tuple[str, str]:
     """Return the cause and the fix for an unhealthy node that no change of DNS would help."""
+    if name in survey.unreachable_majority:
+        cause = "the cluster has a quorum, so this machine's network is the likely cause"
+        return cause, f"check its server's public network and firewall at {CONSOLE}"
     if survey.cloudflare_error and survey.alive:
         cause = f"it may still get traffic: {survey.cloudflare_error.what}"
         return cause, f"once Cloudflare's API is available: {suggest.ops('rebuild')}"

@@ -82,6 +82,7 @@ class Node:
     k3s: str = ""
     kernel: str = ""
     boot_id: str = ""  # changes on every boot
+    responds: bool = True  # False if this machine got no response from its API server
 
 
 def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
@@ -133,6 +134,7 @@ def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
         cordoned=bool(node.spec and node.spec.unschedulable),
         leaving=is_terminating(node),
         problem=_problem(node, readyz),
+        responds=readyz is None or bool(readyz.status),
     )
     if not system:
         return described

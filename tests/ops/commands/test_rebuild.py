@@ -387,7 +387,27 @@ def test_a_ready_node_with_an_unreachable_address_leaves_dns(prod: FakeProductio
     prod.pulumi.during_update = lambda: None
     assert prod.ops("rebuild --yes") == 4
     assert prod.in_dns() == ["honeydue-1", "honeydue-3"]
-    assert "fix: ops nodes replace honeydue-2" in prod.output
+    assert prod.output.index("ops allow-ip") < prod.output.index("ops nodes replace honeydue-2")
+
+
+def test_the_advice_for_a_ready_node_starts_with_another_network(prod: FakeProduction) -> None:
+    prod.cluster.health["honeydue-2"] = NO_RESPONSE
+    first, second = fixes(prod)[0].splitlines()
+    assert first.endswith(": ops allow-ip && ops status")
+    assert second.endswith(": ops rebuild")
+
+
+def test_a_ready_majority_that_this_machine_cannot_reach_stays_in_dns(prod: FakeProduction) -> None:
+    prod.cluster.health = dict.fromkeys(NODES[1:], NO_RESPONSE)
+    prod.pulumi.during_update = lambda: None
+    (fix,) = fixes(prod)
+
+    prod.ops("rebuild --yes")
+
+    assert (prod.in_dns(), prod.events) == (NODES, [])
+    assert "ops allow-ip" in fix
+    assert "ops rebuild" not in fix
+    assert "ops nodes" not in fix + prod.output
 
 
 def test_a_node_that_recovers_during_the_prompt_stays_in_dns(prod: FakeProduction) -> None:
