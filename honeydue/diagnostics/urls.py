@@ -72,6 +72,7 @@ class UrlResult:
     """Why the request was stopped on its way to a pod. That does not imply an outage."""
     by_middleware: bool = False  # True if a middleware returned this status on purpose
     connected: bool = True  # False if this machine could not connect to the host
+    timed_out: bool = False
     is_required: bool = False
     rejects_login: bool = False
 
@@ -128,7 +129,13 @@ def _request(url_check: UrlCheck) -> UrlResult:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
         cause = _cause(error, is_redirected=bool(responses))
-        return replace(result, seconds=time.monotonic() - began, error=cause, connected=connected)
+        return replace(
+            result,
+            seconds=time.monotonic() - began,
+            error=cause,
+            connected=connected,
+            timed_out=isinstance(error, httpx.TimeoutException),
+        )
     result = replace(result, status=response.status_code, seconds=time.monotonic() - began)
     first, cache_status = responses[0].status_code, response.headers.get("cf-cache-status", "")
     if blocked := stopped_by_cloudflare(response) or url_check.inconclusive(first, cache_status):

@@ -85,6 +85,10 @@ class Survey:
         renames = dns.renames_to_take_out(self.records, self.dead, self.alive)
         return sorted({node_of_record(record) for record, _ in renames if not is_parked(record)})
 
+    @property
+    def may_route_to_a_dead_node(self) -> bool:
+        return bool(self.dead if self.cloudflare_error else self.to_take_out)
+
 
 @waiting_for("the nodes")
 def take_survey(stack: Stack) -> Survey:

@@ -205,6 +205,8 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             yield Finding(result.url, "no response", result.error, cause, fix)
         elif result.error:
             by_pod = result.reached_cluster and result.status != 404
+            if result.timed_out and snapshot.survey.may_route_to_a_dead_node:
+                by_pod = False
             name = result.service_name
             detail = f"honeydue:services.{name}.smokeTest requires it" if result.is_required else ""
             finding = Finding(result.url, "fails", detail, result.error, "", service=name)

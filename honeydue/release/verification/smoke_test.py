@@ -204,7 +204,7 @@ class _Series:
     """Why the latest of the other results does not."""
 
     def add(self, result: UrlResult, sent: float) -> None:
-        may_be_a_dead_node = self.ignores_timeouts and not result.status
+        may_be_a_dead_node = self.ignores_timeouts and result.timed_out
         counts = result.reached_cluster and not result.blocked and not may_be_a_dead_node
         if not self.last or (counts and self.is_new and not self.responses):
             self.began = sent
