@@ -83,13 +83,6 @@ def render(node: NodeBoot) -> str:
         # Required by node.sh. The current image already includes all but the last.
         "packages": ["curl", "iptables", "openssl", "unattended-upgrades"],
         "write_files": [_entry(file) for file in files(node)],
-        "runcmd": [
-            ["sysctl", "--system"],
-            ["systemctl", "try-restart", "ssh"],
-            ["systemctl", "daemon-reload"],
-            # Without --no-block, cloud-init would wait until K3s is ready.
-            ["systemctl", "enable", "--now", "--no-block", "k3s.service"],
-        ],
     }
     text = "#cloud-config\n" + _yaml(document)
     size = len(text.encode())
@@ -150,10 +143,11 @@ def files(node: NodeBoot) -> list[File]:
             for path, pem in sorted(node.tls_files.items())
         ),
         File(path=RESOLV_CONF, content=RESOLVERS),
-        File(path="/etc/sysctl.d/90-kubelet.conf", content=SYSCTLS),
+        File(path=SYSCTL_CONF, content=SYSCTLS),
         File(path="/etc/ssh/sshd_config.d/10-honeydue.conf", content=SSHD),
         File(path="/etc/apt/apt.conf.d/52-honeydue", content=UPGRADES),
         File(path="/etc/systemd/system/k3s.service", content=k3s_unit(agent=node.agent)),
+        File(path="/var/lib/cloud/scripts/per-boot/honeydue", content=PER_BOOT, mode="0755"),
     ]
 
 
@@ -331,6 +325,7 @@ RESOLV_CONF: Final = "/etc/rancher/k3s/resolv.conf"
 RESOLVERS: Final = "nameserver 185.12.64.1\nnameserver 185.12.64.2\n"
 
 # The kubelet does not start without these, because of protect-kernel-defaults.
+SYSCTL_CONF: Final = "/etc/sysctl.d/90-kubelet.conf"
 SYSCTLS: Final = """\
 vm.panic_on_oom = 0
 vm.overcommit_memory = 1
@@ -357,6 +352,16 @@ APT::Periodic::Unattended-Upgrade "1";
 Unattended-Upgrade::Automatic-Reboot "false";
 """
 
+# cloud-init runs this at every boot. If the metadata lists a private interface that does not exist
+# yet, cloud-init crashes before it writes any file (canonical/cloud-init#6982). It writes them
+# after a reboot, but by then it considers `runcmd` done.
+# Without --no-block, cloud-init would wait until K3s is ready.
+PER_BOOT: Final = f"""\
+#!/bin/sh
+sysctl --load {SYSCTL_CONF}
+systemctl enable --now --no-block k3s.service
+systemctl try-restart --no-block ssh
+"""
 
 # Clear the bootstrap flag, so that a node that loses its data never creates a second cluster.
 BOOTSTRAPPED: Final = (

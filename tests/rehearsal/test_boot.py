@@ -47,7 +47,7 @@ def test_an_agent_boots_but_rejects_server_only_options(tmp_path: Path) -> None:
         ("write_files:", 'bad: "canary\nwrite_files:', "user_data is not YAML: line"),
         ("write_files:", "write_file:", "user_data: write_file: unknown key"),
         ("permissions:", "permission:", "permission: unknown key"),
-        ("runcmd:\n", "runcmd:\n- echo canary: it\n", "runcmd.0.str: Input should be"),
+        ("updates:", "runcmd:\n- echo canary: it\nupdates:", "runcmd.0.str: Input should be"),
         ("tls-san:", "tls-sans:", "tls-sans: unknown key"),
         ("secrets-encryption: true", "secrets-encryption: 3", "secrets-encryption: Input should"),
         ("token: K10", "token: K10-canary", "token: String should match"),

@@ -15,6 +15,7 @@ from tests.support.boots import AGENT, SECRETS, boot, files, k3s
 from tests.support.golden import agrees
 
 GOLDEN = Path(__file__).parent / "golden" / "user-data-bootstrap.yaml"
+PER_BOOT = "/var/lib/cloud/scripts/per-boot/honeydue"
 STEPS = ("metadata", "install", "network", "join")
 
 
@@ -69,3 +70,11 @@ def test_the_audit_log_never_holds_a_secrets_content() -> None:
 
 def test_a_pods_interface_cannot_trigger_cloud_inits_hotplug() -> None:
     assert "hotplug" not in yaml.safe_load(render(AGENT))["updates"]["network"]["when"]
+
+
+@pytest.mark.parametrize("node", [boot(1), AGENT])
+def test_a_reboot_starts_k3s_after_cloud_init_has_crashed(node: NodeBoot) -> None:
+    assert "runcmd" not in yaml.safe_load(render(node)), "cloud-init never retries it"
+    script = files(node)[PER_BOOT]
+    assert script["permissions"] == "0755"
+    assert "systemctl enable --now --no-block k3s.service\n" in script["content"]

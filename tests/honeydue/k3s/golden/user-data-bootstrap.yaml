@@ -292,16 +292,10 @@ write_files:
 
     [Install]
     WantedBy=multi-user.target
-runcmd:
-- - sysctl
-  - --system
-- - systemctl
-  - try-restart
-  - ssh
-- - systemctl
-  - daemon-reload
-- - systemctl
-  - enable
-  - --now
-  - --no-block
-  - k3s.service
+- path: /var/lib/cloud/scripts/per-boot/honeydue
+  permissions: '0755'
+  content: |
+    #!/bin/sh
+    sysctl --load /etc/sysctl.d/90-kubelet.conf
+    systemctl enable --now --no-block k3s.service
+    systemctl try-restart --no-block ssh
