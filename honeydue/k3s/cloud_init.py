@@ -80,8 +80,6 @@ def render(node: NodeBoot) -> str:
         # Hetzner's default adds `hotplug`, whose rule also matches one pod interface in 64, and
         # then runs DHCP on the public interface. node.sh configures a late private interface.
         "updates": {"network": {"when": ["boot-new-instance"]}},
-        # Required by node.sh. The current image already includes all but the last.
-        "packages": ["curl", "iptables", "openssl", "unattended-upgrades"],
         "write_files": [_entry(file) for file in files(node)],
     }
     text = "#cloud-config\n" + _yaml(document)
@@ -355,12 +353,15 @@ Unattended-Upgrade::Automatic-Reboot "false";
 # cloud-init runs this at every boot. If the metadata lists a private interface that does not exist
 # yet, cloud-init crashes before it writes any file (canonical/cloud-init#6982). It writes them
 # after a reboot, but by then it considers `runcmd` done.
-# Without --no-block, cloud-init would wait until K3s is ready.
+# Without --no-block, cloud-init would wait until K3s is ready. Packages are installed in the
+# background, because cloud-init's `packages` would delay K3s, and gets only one attempt.
 PER_BOOT: Final = f"""\
 #!/bin/sh
 sysctl --load {SYSCTL_CONF}
 systemctl enable --now --no-block k3s.service
 systemctl try-restart --no-block ssh
+systemd-run --unit honeydue-packages -p RuntimeMaxSec=10min -p Restart=on-failure \\
+  -p RestartSec=1min {SCRIPT} packages
 """
 
 # Clear the bootstrap flag, so that a node that loses its data never creates a second cluster.

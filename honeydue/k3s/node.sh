@@ -8,6 +8,10 @@
 #   join      waits for a reachable manager and joins it; only the bootstrap node may create a
 #             new cluster
 #
+# One more step runs in the background at every boot, and is retried until it succeeds:
+#
+#   packages  installs any missing Ubuntu packages
+#
 # Settings come from /etc/honeydue/node.env. HONEYDUE_ROOT is a prefix of every path, for tests.
 set -euo pipefail
 
@@ -155,6 +159,25 @@ join_any() {
   return 1
 }
 
+# --- packages ------------------------------------------------------------------------------------
+
+# The current image includes curl and iptables. Without them, the other steps would fail and be
+# retried until this one has finished.
+install_packages() {
+  local package status missing=()
+  for package in curl iptables unattended-upgrades; do
+    status="$(dpkg-query --show --showformat "\${Status}" "$package" || true)"
+    [[ "$status" == *" ok installed" ]] || missing+=("$package")
+  done
+  export DEBIAN_FRONTEND=noninteractive
+  # After an interrupted installation, apt refuses to run until dpkg has. dpkg fails on a partly
+  # unpacked package, which apt then repairs.
+  dpkg --configure --pending || true
+  if [ "${#missing[@]}" -eq 0 ]; then return; fi
+  apt-get -o Acquire::http::Timeout=30 update
+  apt-get -o Acquire::http::Timeout=30 install --yes --fix-broken "${missing[@]}"
+}
+
 # -------------------------------------------------------------------------------------------------
 
 pause() { sleep "${HONEYDUE_PAUSE:-$1}"; }
@@ -164,5 +187,6 @@ case "${1:-}" in
   install) install_k3s ;;
   network) find_private_interface ;;
   join) if [ "$AGENT" = true ]; then join_as_agent; else join_or_bootstrap; fi ;;
-  *) die "usage: node.sh metadata|install|network|join" ;;
+  packages) install_packages ;;
+  *) die "usage: node.sh metadata|install|network|join|packages" ;;
 esac

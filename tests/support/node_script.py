@@ -43,6 +43,9 @@ class Machine:
         self.stub("curl", CURL)
         self.stub("ip", "exit 0")
         self.stub("networkctl", "exit 0")
+        self.stub("dpkg-query", "echo install ok installed")
+        self.stub("dpkg", "exit 0")
+        self.stub("apt-get", "exit 0")
         (self.root / "node.sh").write_text(cloud_init._script())
 
     @property

@@ -78,3 +78,9 @@ def test_a_reboot_starts_k3s_after_cloud_init_has_crashed(node: NodeBoot) -> Non
     script = files(node)[PER_BOOT]
     assert script["permissions"] == "0755"
     assert "systemctl enable --now --no-block k3s.service\n" in script["content"]
+
+
+def test_k3s_does_not_wait_for_packages() -> None:
+    assert "packages" not in yaml.safe_load(render(AGENT))
+    script = files(AGENT)[PER_BOOT]["content"]
+    assert script.index("k3s.service") < script.index(f"{cloud_init.SCRIPT} packages")

@@ -182,3 +182,32 @@ def test_an_agent_joins_through_a_live_manager_at_each_start(machine: Machine) -
     machine.dies("10.10.1.11")
     machine.must("join")
     assert machine.joined == "10.10.1.11"
+
+
+# --- packages ---
+
+
+def test_a_node_that_has_its_packages_needs_no_mirror(machine: Machine) -> None:
+    machine.must("packages")
+    assert machine.calls("apt-get") == []
+    assert machine.calls("dpkg"), "a reboot may have interrupted the last package's triggers"
+
+
+@pytest.mark.parametrize(
+    "query", ["exit 1", "echo install ok unpacked", "echo install reinstreq half-installed"]
+)
+def test_a_missing_or_partly_installed_package_is_installed(machine: Machine, query: str) -> None:
+    machine.stub(
+        "dpkg-query", f'case "$*" in *upgrades) {query};; *) echo hold ok installed;; esac'
+    )
+    machine.stub("dpkg", "exit 1")
+    machine.must("packages")
+    update, install = machine.calls("apt-get")
+    assert update.endswith("Timeout=30 update")
+    assert install.endswith("Timeout=30 install --yes --fix-broken unattended-upgrades")
+
+
+def test_a_failure_of_apt_is_reported_so_that_systemd_retries(machine: Machine) -> None:
+    machine.stub("dpkg-query", "exit 1")
+    machine.stub("apt-get", "exit 100")
+    assert machine.run("packages").returncode == 100

@@ -8,11 +8,6 @@ updates:
   network:
     when:
     - boot-new-instance
-packages:
-- curl
-- iptables
-- openssl
-- unattended-upgrades
 write_files:
 - path: /usr/local/lib/honeydue/node.sh
   permissions: '0755'
@@ -299,3 +294,5 @@ write_files:
     sysctl --load /etc/sysctl.d/90-kubelet.conf
     systemctl enable --now --no-block k3s.service
     systemctl try-restart --no-block ssh
+    systemd-run --unit honeydue-packages -p RuntimeMaxSec=10min -p Restart=on-failure \
+      -p RestartSec=1min /usr/local/lib/honeydue/node.sh packages
