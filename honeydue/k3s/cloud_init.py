@@ -357,6 +357,7 @@ Unattended-Upgrade::Automatic-Reboot "false";
 # background, because cloud-init's `packages` would delay K3s, and gets only one attempt.
 PER_BOOT: Final = f"""\
 #!/bin/sh
+sync  # A reset could leave the new files empty, and cloud-init writes them only once.
 sysctl --load {SYSCTL_CONF}
 systemctl enable --now --no-block k3s.service
 systemctl try-restart --no-block ssh

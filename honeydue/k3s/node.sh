@@ -176,6 +176,8 @@ install_packages() {
   if [ "${#missing[@]}" -eq 0 ]; then return; fi
   apt-get -o Acquire::http::Timeout=30 update
   apt-get -o Acquire::http::Timeout=30 install --yes --fix-broken "${missing[@]}"
+  # dpkg does not flush the configuration files that a package generates.
+  sync
 }
 
 # -------------------------------------------------------------------------------------------------

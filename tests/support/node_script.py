@@ -46,6 +46,7 @@ class Machine:
         self.stub("dpkg-query", "echo install ok installed")
         self.stub("dpkg", "exit 0")
         self.stub("apt-get", "exit 0")
+        self.stub("sync", "exit 0")
         (self.root / "node.sh").write_text(cloud_init._script())
 
     @property

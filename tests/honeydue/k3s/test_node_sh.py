@@ -205,6 +205,7 @@ def test_a_missing_or_partly_installed_package_is_installed(machine: Machine, qu
     update, install = machine.calls("apt-get")
     assert update.endswith("Timeout=30 update")
     assert install.endswith("Timeout=30 install --yes --fix-broken unattended-upgrades")
+    assert machine.calls("sync")
 
 
 def test_a_failure_of_apt_is_reported_so_that_systemd_retries(machine: Machine) -> None:

@@ -291,6 +291,7 @@ write_files:
   permissions: '0755'
   content: |
     #!/bin/sh
+    sync  # A reset could leave the new files empty, and cloud-init writes them only once.
     sysctl --load /etc/sysctl.d/90-kubelet.conf
     systemctl enable --now --no-block k3s.service
     systemctl try-restart --no-block ssh
