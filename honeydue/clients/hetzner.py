@@ -274,8 +274,8 @@ def _fix(code: str) -> str:
     set_token = suggest.pulumi("config set --secret honeydue:hcloudToken")
     return {
         "unauthorized": set_token,
-        "token_readonly": f"create a token with Read & Write permission, then: {set_token}",
-        "forbidden": f"check your role in the project: {CONSOLE}",
+        "forbidden": f"check your role in the project at {CONSOLE}. If the token is read-only,"
+        f" create one with Read & Write permission, then: {set_token}",
         "resource_limit_exceeded": f"request an increase at {CONSOLE}, under Limits",
         "uniqueness_error": suggest.ops("repair"),
         "protected": f"if this change is intended, disable the protection at {CONSOLE}",

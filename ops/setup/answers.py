@@ -53,7 +53,7 @@ def hetzner_token() -> str:
         except RefusedError as error:
             if error.code == "unauthorized":
                 raise ValueError("is not a valid Hetzner token") from None
-            if error.code == "token_readonly":
+            if error.code == "forbidden":
                 raise ValueError("is read-only: create a token with Read & Write") from None
             raise
         return token

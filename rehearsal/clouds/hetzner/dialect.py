@@ -11,7 +11,7 @@ from rehearsal.clouds.http import Call, Refusal
 
 _CODES: Final = {
     400: "json_error",
-    401: "unauthorized token_readonly",
+    401: "unauthorized",
     403: "forbidden maintenance resource_limit_exceeded",
     404: "not_found",
     405: "method_not_allowed",

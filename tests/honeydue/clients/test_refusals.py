@@ -45,8 +45,7 @@ from tests.support.vendor_faults import Fault, inject
 HETZNER: Final = {
     "json_error": ("correct that", ""),
     "unauthorized": ("set --secret honeydue:hcloudToken", ""),
-    "token_readonly": ("Read & Write", ""),
-    "forbidden": ("your role", ""),
+    "forbidden": ("Read & Write", ""),
     "maintenance": ("status.hetzner.com", ""),
     "resource_limit_exceeded": ("under Limits", ""),
     "not_found": ("ops status", ""),

@@ -167,7 +167,7 @@ def test_the_hetzner_token_must_be_valid_and_have_write_access(
     hetzner: FakeHetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = hetzner.app.store.snapshot()
-    inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
+    inject(hetzner.app, Fault("status", "POST", status=403, code="forbidden"))
     answer("too short", HCLOUD, "H" * 64, HCLOUD)
     assert answers.hetzner_token() == HCLOUD
     output = capsys.readouterr().out

@@ -232,7 +232,7 @@ def test_nothing_is_erased_for_settings_that_cannot_be_applied(
 
 
 def test_nothing_is_erased_with_a_read_only_token(prod: FakeProduction) -> None:
-    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="token_readonly"))
+    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
     assert reinstall_is_blocked(prod)
 
 
@@ -316,7 +316,7 @@ def test_a_lost_state_leaves_no_aaaa_record_of_this_stack_behind(
 
 def test_a_dry_run_reports_every_obstacle(prod: FakeProduction) -> None:
     del prod.network.apps[K3S_SITE], prod.network.apps[REGISTRY]
-    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="token_readonly"))
+    inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
     assert prod.refuses("rebuild --dry-run --yes")
     assert "failed: Hetzner, downloads, images" in prod.output
 
