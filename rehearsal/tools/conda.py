@@ -1,12 +1,14 @@
 """Installs tools from conda-forge with the conda project's own library.
 
-On x86 they come from conda.lock, each file with its checksum. On Arm their versions are solved.
+On x86 they come from conda.lock, each file with its checksum. On Arm they are solved, with the
+locked versions if conda-forge has them there.
 """
 
 import asyncio
 import platform
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import filterfalse
 from pathlib import Path
@@ -61,10 +63,9 @@ class Packages(Part):
                 "  fix: check the network, then rerun the command"
             )
         try:
-            if is_x86:
-                records = [_record(line) for line in self._locked()]
-            else:
-                records = _solve(self.specs, "linux-aarch64")
+            records = [_record(line) for line in self._locked()]
+            if not is_x86:
+                records = _solve_for_arm(self.specs, records)
             _install(records, self.folder / "packages")
         except Exception as error:  # The library's errors have no common class.
             raise RehearsalError(
@@ -123,6 +124,24 @@ def _solve(specs: Sequence[str], system: str) -> list["RepoDataRecord"]:
     return asyncio.run(
         rattler.solve([CHANNEL], specs, gateway, platforms, virtual_packages=virtual)
     )
+
+
+def _solve_for_arm(
+    specs: Sequence[str], locked: Sequence["RepoDataRecord"]
+) -> list["RepoDataRecord"]:
+    """Solve `specs`, and give each of these packages its `locked` version if Arm has that."""
+    from rattler import MatchSpec  # noqa: PLC0415
+    from rattler.exceptions import SolverError  # noqa: PLC0415
+
+    solution = _solve(specs, "linux-aarch64")
+    pins: list[str] = []
+    for record in locked:
+        if any(MatchSpec(spec).matches(record) for spec in specs):
+            pin = f"{record.name.normalized}=={record.version}"
+            with suppress(SolverError):
+                solution = _solve([*specs, *pins, pin], "linux-aarch64")
+                pins.append(pin)
+    return solution
 
 
 def _record(line: str) -> "RepoDataRecord":

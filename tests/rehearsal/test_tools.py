@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import subprocess
 import tarfile
 from dataclasses import dataclass, replace
@@ -103,6 +104,27 @@ def test_on_arm_kubernetes_comes_only_from_upstream(
     monkeypatch.setattr(Download, "is_reachable", lambda _: False)
     with pytest.raises(RehearsalError, match=r"kubernetes-server-linux-arm64\.tar\.gz cannot be"):
         cache.make(binaries.KUBERNETES)
+
+
+def test_on_arm_each_tool_gets_its_locked_version_if_that_exists(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    offered = [("redis", "8.1"), ("redis", "8.3"), ("traefik", "3.7.1"), ("traefik", "3.7.2")]
+    build = {"build": "0", "build_number": 0}
+    files = {
+        f"{name}-{version}-0.conda": {"name": name, "version": version, **build}
+        for name, version in offered
+    }
+    for system, packages in (("linux-aarch64", files), ("noarch", {})):
+        (tmp_path / system).mkdir()
+        (tmp_path / system / "repodata.json").write_text(json.dumps({"packages.conda": packages}))
+    monkeypatch.setattr(conda, "CHANNEL", tmp_path.as_uri())
+    locked = [
+        conda._record(f"linux-64/{package}-0.conda {BAD_CHECKSUM}")
+        for package in ("redis-8.2", "traefik-3.7.1")
+    ]
+    solved = conda._solve_for_arm(("redis=8", "traefik=3.7"), locked)
+    assert {record.file_name for record in solved} == {"redis-8.3-0.conda", "traefik-3.7.1-0.conda"}
 
 
 def test_a_tool_missing_from_the_cache_is_reinstalled(release: Download) -> None:
