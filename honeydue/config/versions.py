@@ -17,6 +17,10 @@ SUPPORTED_UNTIL: Final = {
     "v1.36": "2027-06-28",
 }
 
+# The first patch of each minor version whose helm-controller (0.17.6 or newer) accepts Traefik's
+# `failurePolicy: retry` (docs.k3s.io/release-notes). Later minor versions all accept it.
+K3S_MINIMUM: Final = {34: "v1.34.10", 35: "v1.35.7", 36: "v1.36.3"}
+
 NODE_IMAGE: Final = "ubuntu-24.04"
 NODE_IMAGE_SUPPORTED_UNTIL: Final = "2029-04-30"  # ubuntu.com/about/release-cycle
 

@@ -42,13 +42,36 @@ def minor(version: str) -> int:
     return numbers(version)[1]
 
 
+def check_new_cluster(version: str) -> None:
+    """Raise NodeError if this K3s version is too old for a new cluster."""
+    fix = suggest.pulumi(f"config set --plaintext honeydue:k3s {CARRIED}")
+    if minor(version) < min(versions.K3S_MINIMUM) or _is_early_patch(version):
+        raise _too_old(version, fix)
+
+
+def _is_early_patch(version: str) -> bool:
+    """Return whether this is an exact version below the minimum of its minor version."""
+    minimum = versions.K3S_MINIMUM.get(minor(version), "")
+    return "+" in version and numbers(version) < numbers(minimum)
+
+
+def _too_old(version: str, fix: str) -> NodeError:
+    oldest = ", ".join(versions.K3S_MINIMUM.values())
+    return NodeError(
+        f"K3s {version} is too old for Traefik's settings. The oldest usable patches are {oldest}",
+        fix,
+    )
+
+
 def check_step(running: Collection[str], wanted: str) -> None:
     """Raise NodeError unless K3s version `wanted` is compatible with the nodes' current versions.
 
     Kubernetes can be upgraded by only one minor version at a time. A downgrade to an earlier minor
-    version is rejected, because an older etcd cannot read newer data.
+    version is rejected, because an older etcd cannot read newer data. A version that a node
+    already runs is exempt from K3S_MINIMUM.
     """
     if not running:
+        check_new_cluster(wanted)
         return
     oldest = min(running, key=numbers)
     newest = max(running, key=numbers)
@@ -58,6 +81,8 @@ def check_step(running: Collection[str], wanted: str) -> None:
     elif minor(wanted) > minor(oldest) + 1:
         allowed = minor(oldest) + 1
         why = f"too far ahead of {oldest}"
+    elif wanted not in running and _is_early_patch(wanted):
+        raise _too_old(wanted, suggest.ops(f"nodes upgrade v1.{minor(wanted)}"))
     else:
         return
     raise NodeError(

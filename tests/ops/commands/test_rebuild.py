@@ -15,6 +15,7 @@ import pytest
 from honeydue.clients.kubernetes.client import Response
 from honeydue.config.operation import Deploy, Restore
 from honeydue.hetzner import outage
+from rehearsal.clouds.k3s import RELEASES
 from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import (
     CLOUDFLARE,
@@ -233,6 +234,14 @@ def test_nothing_is_erased_for_settings_that_cannot_be_applied(
 
 def test_nothing_is_erased_with_a_read_only_token(prod: FakeProduction) -> None:
     inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
+    assert reinstall_is_blocked(prod)
+
+
+def test_nothing_is_erased_for_a_k3s_that_is_too_old(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(RELEASES, "v1.36.2+k3s1", "0" * 64)
+    prod.edit({"honeydue:k3s": f"v1.36.2+k3s1@sha256:{'0' * 64}"})
     assert reinstall_is_blocked(prod)
 
 
