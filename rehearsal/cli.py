@@ -57,23 +57,34 @@ def _rehearsal(
     stack: Annotated[
         str, typer.Option(help="Rehearse a copy of this stack's settings, such as prod.")
     ] = "",
+    official_providers: Annotated[
+        bool,
+        typer.Option(
+            "--official-providers",
+            help="Use the official hcloud and cloudflare providers, until the next `reset`."
+            " We could not test this, and the fake APIs may reject their requests.",
+        ),
+    ] = False,
 ) -> None:
     """Run a rehearsal: a local copy of production that uses fake cloud APIs.
 
     Without a command, preview and deploy the stack, then show its status.
     """
     if not context.invoked_subcommand:
-        raise typer.Exit(rehearse(Home.current(), stack, with_images=with_images))
+        code = rehearse(
+            Home.current(), stack, with_images=with_images, official_providers=official_providers
+        )
+        raise typer.Exit(code)
 
 
-def rehearse(home: Home, wanted: str, *, with_images: bool) -> int:
+def rehearse(home: Home, wanted: str, *, with_images: bool, official_providers: bool) -> int:
     stack = wanted or serve.read(home).get("original") or STACK
     if stack == STACK:
-        os.environ.update(environment(home))
+        os.environ.update(environment(home, official_providers=official_providers))
         return tour.rehearse(home, with_images=with_images)
     own_stack.choose(home, stack)
     copy = own_stack.Copy(home, stack, with_images=with_images or images.is_on(home))
-    os.environ.update(environment(home))
+    os.environ.update(environment(home, official_providers=official_providers))
     try:
         copy.write()
         return tour.rehearse(home, with_images=with_images)

@@ -19,7 +19,7 @@ PASSPHRASE: Final = "rehearsal"
 """Pulumi requires a passphrase. It can be public, because the rehearsal's secrets are fake."""
 
 
-def environment(home: Home) -> dict[str, str]:
+def environment(home: Home, *, official_providers: bool = False) -> dict[str, str]:
     """Install and start the rehearsal if necessary, and return its environment variables."""
     serve.refuse_older(home)
     with waiting("Downloading or building Pulumi, Kubernetes and other tools (first run only)"):
@@ -29,6 +29,8 @@ def environment(home: Home) -> dict[str, str]:
             pulumi.install(home, *binaries.PRODUCTION)
     if not serve.serving(home):
         pulumi.install_plugins(home, variables(home))
+    if official_providers:
+        pulumi.choose_official_vendors(home, variables(home))
     images.prepare(home)
     stack = serve.stack(home)
     if not (home.state / ".pulumi" / "stacks" / "honeydue" / f"{stack}.json").exists():

@@ -108,7 +108,7 @@ def _s3_vendor(home: Home, at: Place) -> Supervised:
 
 
 def start_plugins(home: Home, at: Place) -> Supervised:
-    """Start the fake Pulumi providers, which are used where an official one is unavailable."""
+    """Start the fake Pulumi providers, and record which of them this rehearsal uses."""
     ports = {package: at.plugins + number for number, package in enumerate(PACKAGES)}
     write(home, {"plugins": {name: ports[name] for name in without_official_plugin(home)}})
     plugins = Supervised(

@@ -1,4 +1,4 @@
-"""Fake Pulumi providers, used when the official ones are unavailable.
+"""Fake Pulumi providers. rehearsal/tools/pulumi.py decides which of them are used.
 
 server.py implements the plugin protocol. provider.py defines the base classes and explains how to
 add a resource type.

@@ -1,17 +1,17 @@
-"""Installs the Pulumi CLI and providers, preferring the official releases."""
+"""Installs the Pulumi CLI and providers, and chooses between official and fake providers."""
 
 import os
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from importlib import metadata
 from pathlib import Path
 from typing import Final
 
 from rehearsal import serve
-from rehearsal.home import Home, cache_folder, replace_file
+from rehearsal.home import Home, RehearsalError, cache_folder, replace_file
 from rehearsal.plugins import PACKAGES
 from rehearsal.tools.binaries import (
     KUBERNETES_PLUGIN,
@@ -24,6 +24,8 @@ from rehearsal.tools.cache import Part, make
 
 BUILT_FROM: Final = "built-from"
 """The name of the file that marks a Pulumi plugin as locally built and holds its version."""
+VENDORS: Final = frozenset({"hcloud", "cloudflare"})
+"""The providers that are faked by default. The fake APIs are untested with the official ones."""
 
 
 def install(home: Home, *beside: Part) -> None:
@@ -59,20 +61,45 @@ def _place(program: Path, folder: Path) -> None:
 
 
 def without_official_plugin(home: Home) -> list[str]:
-    """Return the Pulumi packages, such as `hcloud`, for which a fake provider is used.
+    """Return the Pulumi packages, such as `hcloud`, for which a fake provider is used."""
+    faked = _chosen_fakes(home)
+    return [name for name in PACKAGES if name in faked or not _plugin(home, name).exists()]
 
-    Once a rehearsal has used a fake provider, it keeps using it until `make reset`. Switching to
-    the official provider would replace the resources that the fake created.
+
+def _chosen_fakes(home: Home) -> set[str]:
+    """Return the packages that are faked even if their official provider is available.
+
+    A rehearsal keeps its fake providers until `make reset`. Switching to the official provider
+    would replace the resources that the fake created.
 
     The `docker` provider is always faked, because the official one would query the registry host in
     the image's name instead of the rehearsal's local registry.
     """
-    faked = {"docker", *serve.read(home).get("plugins", ())}
-    return [name for name in PACKAGES if name in faked or not _plugin(home, name).exists()]
+    return {"docker", *serve.read(home).get("plugins", VENDORS)}
+
+
+def choose_official_vendors(home: Home, environment: Mapping[str, str]) -> None:
+    """Use the official hcloud and cloudflare providers until `make reset`.
+
+    Call this after `install_plugins`. Raises RehearsalError if they cannot be used.
+    """
+    fakes = serve.read(home).get("plugins", {})
+    if VENDORS.intersection(fakes):
+        raise RehearsalError(
+            "the existing rehearsal uses the fake hcloud and cloudflare providers\n"
+            "  fix: make reset\n  then rerun the command"
+        )
+    _download(home, environment, VENDORS)
+    if not all(_plugin(home, package).exists() for package in VENDORS):
+        raise RehearsalError(
+            "the official hcloud and cloudflare providers could not be downloaded\n"
+            "  fix: check the network and rerun the command, or use the fake ones: make rehearse"
+        )
+    serve.write(home, {"plugins": fakes})  # Even an empty entry overrides the default.
 
 
 def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool = False) -> None:
-    """Download the official Pulumi provider plugins into the tool cache, if they are reachable.
+    """Download the official providers that this rehearsal uses, if they are reachable.
 
     If the Kubernetes plugin cannot be downloaded, reuse an earlier build from source, or build it
     now if `build` is set.
@@ -83,11 +110,7 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
     link = home.pulumi / "plugins"
     link.unlink(missing_ok=True)
     link.symlink_to(shared)
-    missing = [name for name in PACKAGES if not _plugin(home, name).exists()]
-    if missing and PULUMI_RELEASE.is_reachable():
-        for package in missing:
-            install = ["pulumi", "plugin", "install", "resource", package, _sdk(package)]
-            subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)
+    _download(home, environment, set(PACKAGES) - _chosen_fakes(home))
     plugin = _plugin(home, "kubernetes")
     is_downloaded = plugin.exists() and not plugin.with_name(BUILT_FROM).exists()
     if not is_downloaded and (build or KUBERNETES_PLUGIN.is_installed):
@@ -96,6 +119,14 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
         (version,) = re.findall(rf"{PLUGIN_MODULE} (\S+)", requirements)
         replace_file(plugin.with_name(BUILT_FROM), version)
         _place(KUBERNETES_PLUGIN.path, plugin.parent)
+
+
+def _download(home: Home, environment: Mapping[str, str], packages: Iterable[str]) -> None:
+    missing = [name for name in sorted(packages) if not _plugin(home, name).exists()]
+    if missing and PULUMI_RELEASE.is_reachable():
+        for package in missing:
+            install = ["pulumi", "plugin", "install", "resource", package, _sdk(package)]
+            subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)
 
 
 def describe(home: Home) -> dict[str, str]:

@@ -132,6 +132,11 @@ def test_the_operators_commands_run_in_one_container(mac: Mac) -> None:
     assert [word for word in subcommands if word != "exec"] == ["run", "stop", "rm"]
 
 
+def test_the_choice_of_official_providers_reaches_the_container(mac: Mac) -> None:
+    _, out, _ = mac.run("make rehearse OFFICIAL_PROVIDERS=1")
+    assert out.splitlines()[-1] == "ran: --official-providers"
+
+
 def test_container_keeps_its_own_virtualenv_and_caches(mac: Mac) -> None:
     cache = mac.checkout.parent / "cache"
     mac.environment["HONEYDUE_REHEARSAL_CACHE"] = str(cache)

@@ -49,7 +49,7 @@ encryptionsalt: {REAL}
     shell["PATH"] = fake_tools(tmp_path, pulumi='echo "$@" > arguments')
     inherited: dict[str, str] = {}
 
-    def start_the_daemon(_: Home) -> dict[str, str]:
+    def start_the_daemon(_: Home, **__: bool) -> dict[str, str]:
         inherited.update(os.environ)
         return {}
 
