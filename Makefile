@@ -1,6 +1,9 @@
 # Each target installs its own dependencies. None requires a cloud account.
-# An existing virtualenv keeps its interpreter, so PYTHON= is needed only once.
-PYTHON  ?= $(if $(realpath .venv/bin/python),.venv/bin/python,python3)
+# An existing virtualenv keeps its interpreter. A new one gets PYTHON=, or the first supported one.
+IS_SUPPORTED := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))'
+FOUND_PYTHON  = $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
+  $$python $(IS_SUPPORTED) > /dev/null 2>&1 && echo $$python && break; done)
+PYTHON  ?= $(if $(realpath .venv/bin/python),.venv/bin/python,$(or $(FOUND_PYTHON),python3))
 VENV    := .venv
 BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
@@ -30,7 +33,7 @@ setup-rehearsal: $(STAMP) ## create the virtualenv, with ops and the packages fo
 $(VENV)/.operator: ops/requirements.lock
 $(STAMP): rehearsal/requirements.lock
 $(VENV)/.operator $(STAMP):
-	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || { \
+	@$(PYTHON) $(IS_SUPPORTED) || { \
 	  echo "error: Python 3.11 to 3.14 is required"; \
 	  echo "  fix: install it (Mac: brew install python@3.14; Linux: your package manager, or uv python install 3.14),"; \
 	  echo "       then run: rm -rf $(VENV) && make PYTHON=python3.14 $(MAKECMDGOALS)"; \

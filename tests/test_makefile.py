@@ -1,8 +1,9 @@
-"""Test `make kubeconfig` with a fake Pulumi CLI."""
+"""Test `make kubeconfig` with a fake Pulumi CLI, and how `make` chooses its Python."""
 
 from __future__ import annotations
 
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -55,3 +56,19 @@ def test_a_kubeconfig_is_kept_if_it_is_another_clusters_or_pulumi_fails(
     assert make_kubeconfig(tmp_path, pulumi) != 0
     assert file.read_text() == text
     assert list(file.parent.iterdir()) == [file]
+
+
+def fake_python(minor: int) -> str:
+    """Return a script that runs `-c CODE` as that version of Python 3."""
+    return f'exec "{sys.executable}" -c "import sys; sys.version_info = (3, {minor}, 0); $2"'
+
+
+@pytest.mark.parametrize(
+    ("default", "chosen"), [(9, "python3.14"), (11, "python3"), (15, "python3.14")]
+)
+def test_make_finds_a_supported_python(tmp_path: Path, default: int, chosen: str) -> None:
+    path = fake_tools(tmp_path, **{"python3": fake_python(default), "python3.14": fake_python(14)})
+    (tmp_path / "ops").symlink_to(REPOSITORY / "ops")
+    command = ["make", "--dry-run", f"--file={REPOSITORY}/Makefile", "setup"]
+    planned = subprocess.check_output(command, cwd=tmp_path, env={"PATH": path}, text=True)
+    assert f"{chosen} -m venv .venv" in planned.splitlines()
