@@ -20,7 +20,7 @@ from honeydue.clients.pulumi.internals import hide_abandoned_program
 from rehearsal.tools import binaries
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.fixtures"]
+pytest_plugins = ["tests.support.fixtures", "tests.support.offline"]
 
 
 # A shell without job control starts background jobs with SIGINT ignored. Child processes inherit
@@ -28,6 +28,9 @@ pytest_plugins = ["tests.support.fixtures"]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` installs these binaries before it runs the tests that need them.
 os.environ["PATH"] = binaries.path()
+# Pulumi's official Python host would download the provider of every SDK in the virtualenv.
+os.environ["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
+os.environ["PULUMI_SKIP_UPDATE_CHECK"] = "true"
 
 _WITH_SHARED_CLUSTER: Final = (
     "test_drift.py",

@@ -1,6 +1,6 @@
 """`python -m rehearsal.tools [all]`: install the tools, so that no test waits for them.
 
-Without `all`, these are the tools that `make rehearse` installs.
+Without `all`, these are the tools of the fast tests, which need no official provider.
 """
 
 import sys
@@ -12,12 +12,11 @@ from rehearsal.tools import binaries, pulumi
 
 try:
     with waiting("Downloading or building the test tools (first run only)"):
-        wants_all = "all" in sys.argv
         home = Home.current()
-        if wants_all:
+        if "all" in sys.argv:
             pulumi.install(home, *binaries.PRODUCTION, *binaries.IMAGES, *binaries.TESTS)
+            pulumi.install_plugins(home, variables(home), build=True)
         else:
             pulumi.install(home, *binaries.PRODUCTION)
-        pulumi.install_plugins(home, variables(home), build=wants_all)
 except RehearsalError as error:
     sys.exit(f"error: {error}")

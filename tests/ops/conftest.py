@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from honeydue.config.overrides import REHEARSAL_BACKEND
 from honeydue.diagnostics import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
@@ -46,6 +47,10 @@ def production(
     monkeypatch.setenv("PULUMI_STACK", "test")
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
+    # The preflight queries the vendors. They are down, unless the test also has `vendors`.
+    for name in ("HCLOUD_ENDPOINT", "CLOUDFLARE_BASE_URL"):
+        monkeypatch.setenv(name, os.environ.get(name, "http://127.0.0.1:1"))
+    monkeypatch.setenv(REHEARSAL_BACKEND, os.environ["PULUMI_BACKEND_URL"])
     monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 0)
     monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed

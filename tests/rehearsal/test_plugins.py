@@ -93,7 +93,6 @@ def project(
     home = Home(tmp_path_factory.mktemp("plugin"))
     variables = os.environ | environment(home.root, home.programs)
     variables["PULUMI_HOME"] = str(home.pulumi)
-    variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
     pulumi.install(home)
     pulumi.install_plugins(home, variables, build=True)
     fake, port = start("kubernetes")

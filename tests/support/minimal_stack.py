@@ -114,7 +114,6 @@ def environment(folder: Path, programs: Path) -> dict[str, str]:
         "PULUMI_HOME": str(folder / "home"),
         "PULUMI_BACKEND_URL": f"file://{folder / 'state'}",
         "PULUMI_CONFIG_PASSPHRASE": "test",
-        "PULUMI_SKIP_UPDATE_CHECK": "true",
         "XDG_STATE_HOME": str(folder / "machine"),
         **GO_RUNTIME,
     }

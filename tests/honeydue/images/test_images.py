@@ -44,9 +44,7 @@ def stack(
         "PATH": f"{workspace.folder / 'bin'}:{programs}:{workspace.environment['PATH']}",
         "PULUMI_BACKEND_URL": f"file://{tmp_path / 'state'}",
         "PULUMI_CONFIG_PASSPHRASE": "test",
-        "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",
         "PULUMI_HOME": str(tmp_path / "home"),
-        "PULUMI_SKIP_UPDATE_CHECK": "true",
         "PYTHONPATH": str(REPOSITORY),
     }
     for name, value in {**workspace.environment, **variables}.items():
