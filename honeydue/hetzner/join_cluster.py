@@ -93,7 +93,8 @@ async def check_cluster_and_remove_lost_nodes(
             pulumi.log.warn(f"{node.name} is not Ready\n  fix: {suggest.ops('status')}")
     if plan.is_frozen or plan.is_cluster_discarded:
         return
-    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
+    if nodes or not plan.joined:  # Otherwise the cluster is unreachable, not new.
+        check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
     project = await peek(at_hetzner)
     api = await peek(client)
     if project and project.ours and api:

@@ -15,7 +15,7 @@ from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError
 from honeydue.hetzner.check_plan import Project, refuse_changed
-from honeydue.k3s.releases import K3s, check_new_cluster
+from honeydue.k3s.releases import K3s
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
@@ -167,7 +167,6 @@ def query_vendors(stack: Stack, release: Plan, options: Options) -> Vendors:
         what = f"a new node may be unable to pull {image.partition('@')[0]}: {why}"
         warnings.append((Subject.DOWNLOADS, OpsError(what)))
     with querying(Subject.DOWNLOADS):
-        check_new_cluster(K3s.read(settings.k3s).version)
         k3s.verify(K3s.read(settings.k3s))
 
     known = settings.images if release.target else history.known_digests(settings)

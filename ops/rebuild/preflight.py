@@ -13,6 +13,7 @@ from honeydue.config.models.cluster import SERVER_TYPES, ZONES
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner import stock
 from honeydue.hetzner.stock import Placement
+from honeydue.k3s.releases import K3s, check_new_cluster
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.dangers import Danger, DangerKind, dangers
 from ops.cluster.maintenance import unfinished_error
@@ -112,6 +113,10 @@ def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
 def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
     survey, losses = facts.survey, facts.survey.losses
     if scope.recreates_cluster or not facts.has_cluster_in_state:
+        try:
+            check_new_cluster(K3s.read(facts.settings.k3s).version)
+        except OpsError as error:
+            yield Check(Subject.CLUSTER, error, blocks=True)
         return
     if scope.is_locked_out:
         yield Check(Subject.CLUSTER, OpsError("not checked until the firewall allows this machine"))
