@@ -9,6 +9,7 @@ from typing import Final
 from hcloud.servers import Server
 
 from honeydue import suggest
+from honeydue.clients.hetzner import is_protected
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.state import Entry
@@ -39,6 +40,8 @@ class Losses:
     """True if `ops rebuild` has begun to recreate the cluster, and not all nodes have joined."""
     others: Sequence[str] = field(default=(), compare=False)
     """The project's servers without this stack's labels."""
+    unprotected: Sequence[str] = field(default=(), compare=False)
+    """The servers without the protection that the others have, as after they have left etcd."""
 
     @staticmethod
     def of(stack: Stack) -> Losses:
@@ -63,8 +66,15 @@ class Losses:
             name for name in servers if name in joined and joined[name] != str(project[name].id)
         ]
         majority_lost = 2 * len(managers - lost) <= len(managers)
+        unprotected = [name for name in servers if not is_protected(project[name])]
         return Losses(
-            servers, lost, off, replaced, majority_lost, others=sorted(project.keys() - servers)
+            servers,
+            lost,
+            off,
+            replaced,
+            majority_lost,
+            others=sorted(project.keys() - servers),
+            unprotected=[] if unprotected == servers else unprotected,
         )
 
     @property

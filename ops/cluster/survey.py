@@ -67,7 +67,7 @@ class Survey:
     def removed(self) -> list[str]:
         """The servers that are off, and no longer members. They must not start from their disks."""
         if self.cluster_error:
-            return []
+            return [name for name in self.losses.off if name in self.losses.unprotected]
         members = {name for name, node in self.nodes.items() if not node.leaving}
         return [name for name in self.losses.off if name not in members]
 
@@ -140,8 +140,10 @@ def findings(stack: Stack, survey: Survey) -> Iterator[Finding]:
 
     if survey.maintenance:  # It is reported by itself, unless it is running.
         reported |= survey.maintenance.steps.keys()
+    if survey.cluster_error:  # Only the members can restore the quorum.
+        reported.update(survey.removed)
     # Without a quorum, a rebuild can only change DNS and power servers on.
-    blocks_a_rebuild = survey.cluster_error and not (survey.to_take_out or survey.losses.off)
+    blocks_a_rebuild = survey.cluster_error and not (survey.to_take_out or survey.to_power_on)
     kind = Kind.ACCESS if blocks_a_rebuild else Kind.NODE
     for name in sorted(problems.keys() - reported - in_dns):
         cause, fix = _remedy(stack, survey, name)

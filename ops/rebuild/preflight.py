@@ -120,7 +120,7 @@ def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
         return
     if scope.is_locked_out:
         yield Check(Subject.CLUSTER, OpsError("not checked until the firewall allows this machine"))
-    elif survey.cluster_error and not losses.off:
+    elif survey.cluster_error and not survey.to_power_on:
         if names := ", ".join(sorted(survey.unreachable)):
             fix = (
                 f"restart {names} at {CONSOLE}. If that does not help, "

@@ -353,6 +353,8 @@ class Cluster(Kubernetes):
         response = self.try_request("GET", node)
         if response.status != 404:
             return ["its Node still exists" if response.status else response.text]
+        if not self._etcd_info().status:
+            return ["etcd's member list could not be read"]
         return ["it is still a member of etcd"] if name in self._members() else []
 
     def _members(self) -> dict[str, Any]:

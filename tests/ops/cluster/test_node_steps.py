@@ -322,3 +322,13 @@ def test_the_downtime_of_a_single_replica_is_announced_before_the_confirmation(
     prod.cluster.pods = [pod("api-1", "honeydue-2", **{NAME: "api"})]
     prod.ops(f"nodes restart {node}", typed=["n"])
     assert (HOST in prod.output, prod.events) == (is_announced, [])
+
+
+def test_a_rebuild_without_quorum_starts_only_the_members(prod: FakeProduction) -> None:
+    interrupt_after(prod, "change_protection")
+    prod.power_off("honeydue-3")
+    prod.cluster.health["honeydue-1"] = Response(500, "[-]etcd failed")
+
+    prod.ops("rebuild --yes")
+
+    assert prod.events == [("start", "honeydue-3")]
