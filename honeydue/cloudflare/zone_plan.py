@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 
 from honeydue import health
 from honeydue.clients.cloudflare import Cloudflare, is_parked, node_of_record
@@ -12,6 +13,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Operation
 from honeydue.errors import OpsError
+from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.hetzner.server_plan import ServerPlan
 
 
@@ -61,7 +63,9 @@ def nodes_out_of_dns(
         node_of_record(record) for record in previous.of_type(":DnsRecord") if is_parked(record)
     }
     # This run waits for new servers before it updates DNS. Only a rebuild waits for a replacement.
-    booting = servers.not_joined if servers.replaces_lost else servers.not_joined - parked
+    booting = servers.not_joined
+    if not servers.replaces_lost:
+        booting -= parked | _past_their_boot_timeout(previous)
     existing = names.intersection(servers.existing) - booting
 
     if readiness is None or servers.is_frozen:
@@ -79,6 +83,17 @@ def nodes_out_of_dns(
         if down - parked - gone and not _is_any_in_dns(settings, names - down):
             down &= parked | gone
     return down if names - down else set()
+
+
+def _past_their_boot_timeout(previous: State) -> set[str]:
+    """Return the servers that no run waits for. Pulumi's date is later than Hetzner's."""
+    limit = datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS - 180)
+    servers = [entry for entry in previous.resources if entry["type"].endswith(":Server")]
+    return {
+        server["outputs"]["name"]
+        for server in servers
+        if "created" in server and datetime.fromisoformat(server["created"]) < limit
+    }
 
 
 def _is_any_in_dns(settings: Settings, nodes: Collection[str]) -> bool:

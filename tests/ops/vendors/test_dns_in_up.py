@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
 from honeydue.clients.pulumi import state
 from honeydue.cloudflare.zone_plan import nodes_out_of_dns
 from honeydue.config.operation import Deploy
@@ -37,3 +42,17 @@ def test_a_timeout_takes_no_node_out_but_keeps_one_out_until_it_ends(prod: FakeP
     assert out_of_dns(prod) == {"honeydue-2"}
     prod.cluster.health.clear()
     assert out_of_dns(prod) == set()
+
+
+@pytest.mark.parametrize(("minutes", "expected"), [(1, set()), (20, {"honeydue-2"})])
+def test_a_server_that_never_joined_stays_out_unless_the_run_waits_for_it(
+    prod: FakeProduction, minutes: int, expected: set[str]
+) -> None:
+    created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
+    resources = state.read(prod.stack.backend.state).resources
+    previous = state.State([{**entry, "created": created} for entry in resources])
+    settings = prod.stack.settings.checked()
+    planned = plan_servers(settings.cluster, previous, Deploy())
+    joined = {name: planned.existing[name] for name in ("honeydue-1", "honeydue-3")}
+    servers, readiness = replace(planned, joined=joined), dict.fromkeys(joined, True)
+    assert nodes_out_of_dns(settings, previous, servers, readiness) == expected
