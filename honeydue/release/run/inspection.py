@@ -97,6 +97,13 @@ def inspect_cluster(
         return Inspection(is_complete=False)
 
 
+def require_current_state(cluster: Cluster, history: History) -> None:
+    """Raise OpsError if Pulumi's state is stale, and the plan could not show that."""
+    newest = rollout.newest_revision(cluster.all(Deployment))
+    if history.with_newest_in_cluster(newest).is_stale and not history.is_stale:
+        raise OpsError("Pulumi's state is stale. No service was changed", suggest.ops("status"))
+
+
 def require_no_drift(cluster: Cluster, previous: State, expected: detection.Expected) -> None:
     """Raise OpsError if the cluster has drifted from Pulumi's state.
 

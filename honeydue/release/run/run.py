@@ -46,7 +46,12 @@ from honeydue.release.run import old_workloads, pruning
 from honeydue.release.run.announcement import announce
 from honeydue.release.run.background import Background
 from honeydue.release.run.inputs import Inputs
-from honeydue.release.run.inspection import cluster_of, inspect_cluster, require_no_drift
+from honeydue.release.run.inspection import (
+    cluster_of,
+    inspect_cluster,
+    require_current_state,
+    require_no_drift,
+)
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.replacement import ReplacementGuard
 from honeydue.release.run.resources import Resources, SkippedError
@@ -196,6 +201,7 @@ class ReleaseRun:
     def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
         if not self._inspection.is_complete:
+            require_current_state(self._cluster, plan.history)
             require_no_drift(self._cluster, self._previous, self._expected)
         revert.require_unchanged(self._cluster, self._inspection.generations)
         self._verification.start(report)
