@@ -9,6 +9,7 @@ from typing import Any
 import pulumi
 
 from honeydue import suggest
+from honeydue.application import traefik_middlewares
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.pulumi.internals import (
     Amendment,
@@ -98,7 +99,7 @@ class Resources:
         if _is_among(self._declared[resource], self._frozen):
             return True
         inputs = self._declared[resource].props
-        names = [name for name in ("metadata", "triggers") if inputs.get(name)]
+        names = [name for name in ("metadata", "data", "triggers") if inputs.get(name)]
         declared = _identity(await value_of({name: inputs[name] for name in names}) or {})
         actual = _identity({name: await value_of(getattr(resource, name)) for name in names})
         return declared.items() <= actual.items()
@@ -146,16 +147,19 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
 
 
 def _identity(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a Pulumi resource's `metadata.name`, `SPEC_HASH` annotation and `triggers`, if set.
+    """Return a Pulumi resource's name, `data`, `triggers`, spec hash and middlewares, if set.
 
     Comparing these between the resource's inputs and outputs shows whether Pulumi updated it.
     """
     metadata = values.get("metadata") or {}
     if not isinstance(metadata, Mapping):  # A user-defined resource may pass ObjectMetaArgs.
         metadata = vars(metadata)
+    annotations = metadata.get("annotations") or {}
     parts = {
+        **{f"data.{key}": value for key, value in (values.get("data") or {}).items()},
         "name": metadata.get("name"),
-        "spec": (metadata.get("annotations") or {}).get(SPEC_HASH),
+        "spec": annotations.get(SPEC_HASH),
+        "middlewares": annotations.get(traefik_middlewares.ANNOTATION),
         "triggers": values.get("triggers"),
     }
     return {name: part for name, part in parts.items() if part}
