@@ -7,7 +7,7 @@ import shlex
 from itertools import count
 from typing import Any
 
-from honeydue.config.changes import ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
+from honeydue.config.changes import DIRECT_HOST, ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
 from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import pre_deploy_jobs
 from honeydue.config.models.settings import Settings
@@ -61,6 +61,8 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     secret["honeydue:inherited"] = imported.fingerprints
     if sources.checkout:
         plain |= {"honeydue:app.path": sources.checkout, RELEASE: sources.release}
+    if imported.direct_host:
+        plain[DIRECT_HOST] = imported.direct_host
     if old.redis:
         memory, policy = old.redis.limits()
         memory = max(memory, RedisSettings().mebibytes)

@@ -97,6 +97,8 @@ class TakeOver:
 
         These services must run in only one cluster at a time.
         """
+        self.direct_host = self._direct_host()
+        """The value for honeydue:database.directHost, or "" if the application uses no pooler."""
         for service in [
             service for service in self.services if self._workloads[service].kind == "Job"
         ]:
@@ -238,6 +240,18 @@ class TakeOver:
             and (is_own or has_data or not workload.services)
         )
 
+    def _direct_host(self) -> str:
+        """Return the database address of the migration Job, if the application uses another one."""
+        if not self._is_honeydue:
+            return ""
+        host, port = _database_address(self._old.primary)
+        for workload in self._workloads.values():
+            own_host, own_port = _database_address(workload)
+            if workload.kind == "Job" and own_host and (own_host, own_port) != (host, port):
+                return own_host if own_port == port else f"{own_host}:{own_port}"
+        # Backups refuse Neon's pooler. A Job may derive the direct host in its own script.
+        return host.replace("-pooler.", ".") if "-pooler." in host else ""
+
     def _migrate_before_a_release(self, service: str) -> None:
         """Convert a database migration Job into a `preDeploy` command, run before each rollout.
 
@@ -266,6 +280,9 @@ class TakeOver:
                 has = self._values[name].variables
                 needs = self._values[service].variables
                 environment = {n: text for n, text in needs.items() if has.get(n) != text}
+                if self.direct_host:
+                    environment.pop("DB_HOST", None)
+                    environment.pop("DB_PORT", None)
                 extra = {"command": command, "environment": environment}
                 owner["egress"] = sorted({*owner["egress"], *job["egress"]})
                 owner["preDeploy"] = extra if environment else command
@@ -292,6 +309,7 @@ class TakeOver:
             for service, fields in self.services.items()
         }
         services = read_services(stack, {**self._config, SERVICES: by_service})[0]
+        self._is_honeydue = preset.is_honeydue(services)
         shared = {
             name: text
             for name, text in self._values[self._primary].plain.items()
@@ -311,7 +329,7 @@ class TakeOver:
             }
             files = [file.text for file in self._workloads[service].files.values()]
             ports = named_ports(given | values, [*fields["command"], *files])
-            if preset.is_honeydue(services):
+            if self._is_honeydue:
                 ports -= preset.egress(services[service], given | values)
             fields["egress"] = sorted(ports)
             base = self.services.get(fields.get("extends", ""), {})
@@ -456,6 +474,11 @@ class TakeOver:
                         yield {kind: {**options, "secret": name}}
                 elif not holds_a_secret(kind, options):
                     yield {kind: self._old.for_traefik(options)}
+
+
+def _database_address(workload: Workload) -> tuple[str, str]:
+    texts = {name: value.text for name, value in workload.variables.items()}
+    return texts.get("DB_HOST", ""), texts.get("DB_PORT", "5432")
 
 
 def _is_above(upper: IngressRule, lower: IngressRule) -> bool:

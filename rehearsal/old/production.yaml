@@ -43,7 +43,7 @@ data:
   REDIS_URL: redis://queue.honeydue.svc:6379
   REDIS_DB: "2"
   SECRETS_DIR: /etc/honeydue/secrets
-  DB_HOST: db.honeydue.test
+  DB_HOST: db-pooler.honeydue.test
   DB_PORT: "5432"
   DB_SSLMODE: require
   DB_MAX_OPEN_CONNS: "8"

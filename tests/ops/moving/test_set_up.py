@@ -9,6 +9,8 @@ from base64 import b64encode
 
 import pytest
 
+from honeydue.config.loading import checks
+from honeydue.config.models.services import pre_deploy_jobs
 from ops.moving import set_up
 from ops.moving.values import holds_a_secret
 from tests.ops.moving.two_clusters import TwoClusters
@@ -58,6 +60,54 @@ def test_no_possible_secret_is_imported_in_plaintext_and_a_second_import_overwri
     prod.stack.settings.set("honeydue:secrets.GREETING", "rotated since", secret=True)
     set_up.take_over(prod.stack, str(clusters.kubeconfig))
     assert prod.setting("honeydue:secrets.GREETING") == "rotated since"
+
+
+@pytest.mark.parametrize(
+    ("host", "of_the_job", "direct"),
+    [
+        ("ep-a1-pooler.c-5.neon.tech", {"DB_HOST": "ep-a1.c-5.neon.tech"}, "ep-a1.c-5.neon.tech"),
+        ("ep-a1-pooler.c-5.neon.tech", {}, "ep-a1.c-5.neon.tech"),
+        ("pg.vendor.net", {"DB_PORT": "25060"}, "pg.vendor.net:25060"),
+        ("pg.vendor.net", {}, None),
+    ],
+)
+def test_backups_and_migrations_bypass_the_pooler_without_a_warning(
+    prod: FakeProduction,
+    monkeypatch: pytest.MonkeyPatch,
+    host: str,
+    of_the_job: dict[str, str],
+    direct: str | None,
+) -> None:
+    clusters = TwoClusters(prod, monkeypatch)
+    prod.edit({"honeydue:preset": "honeydue"})
+    (prod.folder / "app/.git").mkdir(parents=True)
+    (prod.folder / "app/Dockerfile").write_text("FROM scratch AS api")
+    variables = {"DB_HOST": host, "POSTGRES_DB": "honeyDue", "B2_BUCKET_NAME": "honeyDueProd"}
+    clusters.old.add("configmaps", "config", data=variables)
+    login = {"auths": {"registry.test": {"username": "admin", "password": "walnut-tree"}}}
+    clusters.old.add("secrets", "pull", data=encoded(**{".dockerconfigjson": json.dumps(login)}))
+    api = clusters.old.objects["deployments"]["api"]["spec"]["template"]["spec"]
+    api["imagePullSecrets"] = [{"name": "pull"}]
+    api["containers"][0] |= {
+        "image": f"registry.test/admin/honeydue-api:aaaaaaa@sha256:{0:064}",
+        "envFrom": [{"configMapRef": {"name": "config"}}],
+    }
+    job = copy.deepcopy(api)
+    own = [{"name": name, "value": text} for name, text in of_the_job.items()]
+    job["containers"][0] |= {"args": ["migrate", "up"], "env": own}
+    labels = {"job-name": "migrate"}
+    template = {"metadata": {"labels": labels}, "spec": job}
+    clusters.old.add(
+        "jobs", "migrate", spec={"selector": {"matchLabels": labels}, "template": template}
+    )
+
+    set_up.take_over(prod.stack, str(clusters.kubeconfig))
+
+    settings = prod.stack.settings.checked()
+    assert settings.database.direct_host == direct
+    assert list(checks.warnings(settings)) == []
+    (migration,) = pre_deploy_jobs(settings.services)
+    assert settings.values_of(migration).items() >= of_the_job.items()
 
 
 @pytest.mark.parametrize(

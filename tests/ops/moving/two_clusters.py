@@ -44,6 +44,7 @@ _PLURALS: Final = {
         "ConfigMap": "configmaps",
     },
     "/apis/apps/v1": {"Deployment": "deployments"},
+    "/apis/batch/v1": {"Job": "jobs"},
     "/apis/networking.k8s.io/v1": {"Ingress": "ingresses"},
     "/apis/traefik.io/v1alpha1": {"Middleware": "middlewares", "IngressRoute": "ingressroutes"},
 }
@@ -69,10 +70,11 @@ exec env -i PATH="$PATH" REDISCLI_AUTH='{PASSWORD}' "$@"
 _EMPTY_REDIS: Final = """\
 case "$*" in
   *PING) echo PONG ;;
-  *keyspace) echo db0:keys=1 ;;
+  *keyspace) echo '# Keyspace'; echo db0:keys=1 ;;
   *KEYS*asynq:\\*) ;;
   *"old-redis"*" 0 export") echo 'copy from old' >> {folder}/steps; echo '{exported}' ;;
   *"new-redis"*" 0 export") echo 'copy from new' >> {folder}/steps; echo '{exported}' ;;
+  *" 0 digests") echo '{exported}' ;;
   *" 0 import" | *" 0 forget") echo '[]' ;;
   *) exit 1 ;;
 esac"""
@@ -91,7 +93,11 @@ class Side:
         self.objects: dict[str, dict[str, Object]] = defaultdict(dict)
         self.statuses: dict[str, int] = {}
         """The status that the application returns for each host."""
+        self.paths: dict[str, int] = {}
+        """The paths that return another status than their host."""
+        self.requests: list[Request] = []
         self.is_up = True
+        self.has_api = True
         self._steps = steps
         for namespace in ("kube-system", "honeydue"):
             self.add("namespaces", namespace)
@@ -158,8 +164,9 @@ class Side:
         """Respond as Traefik and the application do, including through an IngressRoute."""
         if not self.is_up:
             return Response(status=522)
+        self.requests.append(request)
         if request.host in self.statuses:
-            return Response(status=self.statuses[request.host])
+            return Response(status=self.paths.get(request.path, self.statuses[request.host]))
         for ingress_route in self.objects["ingressroutes"].values():
             for route in ingress_route["spec"]["routes"]:
                 host, path, header, token = route["match"].split("`")[1::2]
@@ -168,6 +175,7 @@ class Side:
                     middleware = self.objects["middlewares"][route["middlewares"][0]["name"]]
                     headers = middleware["spec"]["headers"]
                     status = self.statuses[headers["customRequestHeaders"]["Host"]]
+                    status = self.paths.get(request.path, status)
                     return Response(status=status, headers=headers["customResponseHeaders"])
         return Response(status=404)
 
@@ -365,7 +373,7 @@ class TwoClusters:
 
     def _respond(self, request: httpx2.Request) -> httpx2.Response:
         side, path = self._side_at(request.url.host), request.url.path
-        if not side.is_up:
+        if not (side.is_up and side.has_api):
             raise httpx2.ConnectTimeout("no response")
         if request.method != "GET" and "traefik.io" not in path:  # Users cannot reach these routes.
             self._step()
