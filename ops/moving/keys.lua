@@ -1,5 +1,5 @@
 -- Exports and imports all keys except Asynq's queues (queue.lua) as Redis commands, because Redis
--- cannot restore a DUMP from a newer version. Both steps are idempotent.
+-- cannot restore a DUMP from a newer version. All steps are idempotent.
 local step, given = ARGV[1], cjson.decode(ARGV[2])
 
 local function digest(key)
@@ -7,7 +7,7 @@ local function digest(key)
   return dump and redis.sha1hex(dump) or ''
 end
 
--- Write a key only if it is missing, or unchanged since this script last wrote it. Return
+-- Write a key only if it is missing, or unchanged since its digest was taken. Return
 -- the digest of each key that was written.
 if step == 'import' then
   local digests = {}
@@ -55,7 +55,9 @@ local scanned, entries = redis.call('SCAN', given.cursor, 'COUNT', 5000), {}
 for _, key in ipairs(scanned[2]) do
   if not key:find('^asynq:') or key:find('}:processed') or key:find('}:failed') then
     local kind, ttl = redis.call('TYPE', key).ok, string.format('%d', redis.call('PTTL', key))
-    entries[#entries + 1] = {key = key, kind = kind, ttl = ttl, commands = commands_for(key, kind)}
+    local entry = {key = key, kind = kind, ttl = ttl}
+    if step == 'digests' then entry.digest = digest(key) else entry.commands = commands_for(key, kind) end
+    entries[#entries + 1] = entry
   end
 end
 return cjson.encode({cursor = scanned[1], entries = entries})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
@@ -21,6 +21,8 @@ _QUEUES: Final = ("list", "zset", "stream")
 Keys of these types are copied only while all background workers are stopped.
 """
 
+Key = tuple[int, str]
+"""A database number and a key's name."""
 Credentials = tuple[str, str]
 """A user and a password. Both may be empty."""
 
@@ -99,6 +101,30 @@ class RedisServer:
     def waiting_tasks(self) -> int:
         return sum(self.run("queue", "count", database)[0] for database in self.databases())
 
+    def batches(self, step: str) -> Iterator[tuple[int, list[Any]]]:
+        """Scan all keys with this step of keys.lua, and yield them with their database."""
+        for database in self.databases():
+            batch = {"cursor": "0"}
+            while True:
+                batch = self.run("keys", step, database, {"cursor": batch["cursor"]})
+                yield database, list(batch["entries"])
+                if batch["cursor"] == "0":
+                    break
+
+    def replaceable_keys(self) -> dict[Key, str]:
+        """Return the digest of each key that cannot be a part of a task.
+
+        If there may be a queue other than Asynq's, its tasks may be in hashes and sets.
+        """
+        entries = {
+            (database, entry["key"]): entry
+            for database, batch in self.batches("digests")
+            for entry in batch
+        }
+        has_queues = any(entry["kind"] in _QUEUES for entry in entries.values())
+        kinds = ("string",) if has_queues else ("string", "hash", "set")
+        return {key: entry["digest"] for key, entry in entries.items() if entry["kind"] in kinds}
+
     def run(self, script: str, step: str, database: int, given: object = ()) -> Any:
         """Run the Lua script keys.lua or queue.lua in Redis, and return its decoded result.
 
@@ -118,7 +144,12 @@ class RedisServer:
         return json.loads(response.decode("latin-1"), strict=False)
 
     def _used(self) -> list[int]:
-        return [int(number) for number in re.findall(rb"db(\d+):", self._cli("INFO", "keyspace"))]
+        response = self._cli("INFO", "keyspace")
+        if not response.startswith(b"# Keyspace"):  # Otherwise all keys would count as deleted.
+            raise OpsError(
+                f"Redis did not list its databases: {_shortened(response)}", "rerun the command"
+            )
+        return [int(number) for number in re.findall(rb"db(\d+):", response)]
 
     def _cli(self, *arguments: str, stdin: bytes = b"") -> bytes:
         user = ["--user", self._user] if self._user and self.password else []
@@ -130,8 +161,8 @@ class RedisServer:
 
 
 class Copied(NamedTuple):
-    content: int
-    """A hash of the key's value on the Redis server that it was copied from."""
+    content: int | None
+    """A hash of the key's value on the source Redis. None if the target has a stale value."""
     digest: str
     """A digest of the value written to the target Redis. Empty if the key already existed there."""
 
@@ -139,24 +170,31 @@ class Copied(NamedTuple):
 class RedisCopy:
     """Copies keys and Asynq task queues from one Redis server to another.
 
-    Keys that the target server already had are not overwritten. Keys are copied before traffic
-    moves, and again afterwards. The later pass applies the source's changes and deletions, so that
-    a user who logged out in between stays logged out. It skips keys that have also changed on the
-    target.
+    Keys that the target server already had are kept, unless they are marked as stale. Keys are
+    copied before traffic moves, and again afterwards. The later pass applies the source's changes
+    and deletions, so that a user who logged out in between stays logged out. It skips keys that
+    have also changed on the target.
     """
 
     def __init__(self, source: RedisServer, target: RedisServer) -> None:
         self._source, self._target = source, target
-        self._copied: dict[tuple[int, str], Copied] = {}
+        self._copied: dict[Key, Copied] = {}
         self.left_out: dict[str, str] = {}
         """Maps each Redis key that could not be copied to its data type.
 
         Includes only types that may hold queued tasks, or that belong to Redis modules.
         """
 
+    def mark_as_stale(self, digests: Mapping[Key, str]) -> None:
+        """Let `copy_keys` overwrite or delete these keys of the target, unless they change first.
+
+        The digests must have been taken while the target had no users.
+        """
+        self._copied |= {key: Copied(None, digest) for key, digest in digests.items()}
+
     def copy_keys(self, *, with_queues: bool) -> None:
         deleted = set(self._copied)
-        for database, entries in self._batches():
+        for database, entries in self._source.batches("export"):
             deleted -= {(database, entry["key"]) for entry in entries}
             self._write(database, [e for e in entries if with_queues or e["kind"] not in _QUEUES])
         for database in {database for database, _ in deleted}:
@@ -165,6 +203,8 @@ class RedisCopy:
                 database,
                 [{"key": key, "kind": "none", "ttl": "-1", "commands": []} for key in keys],
             )
+            for key in keys:  # The source may create it again.
+                del self._copied[database, key]
 
     def _write(self, database: int, entries: Sequence[Any]) -> None:
         changed = []
@@ -192,15 +232,6 @@ class RedisCopy:
             if tasks := self._source.run("queue", "export", database):
                 self._target.run("queue", "import", database, tasks)
                 self._source.run("queue", "forget", database, tasks)
-
-    def _batches(self) -> Iterator[tuple[int, list[Any]]]:
-        for database in self._source.databases():
-            batch = {"cursor": "0"}
-            while True:
-                batch = self._source.run("keys", "export", database, {"cursor": batch["cursor"]})
-                yield database, list(batch["entries"])
-                if batch["cursor"] == "0":
-                    break
 
 
 def _shortened(response: bytes) -> str:

@@ -113,6 +113,20 @@ def test_keys_are_copied_with_their_expiry_and_existing_keys_are_kept(pair: Pair
     assert copy.left_out == {"celery": "list"}
 
 
+def test_replacing_stale_keys_spares_possible_tasks_and_later_writes(pair: Pair) -> None:
+    old, new = pair
+    for line in ("MSET written stale recreated stale", "RPUSH rq:queue 1", "HSET rq:job:1 a b"):
+        new.execute(*line.split())
+    copy = RedisCopy(server(old), server(new))
+    copy.mark_as_stale(server(new).replaceable_keys())
+    new.execute("SET", "written", "by a user")
+    copy.copy_keys(with_queues=False)
+    assert set(new.execute("KEYS", "*").split()) == {"written", "rq:queue", "rq:job:1"}
+    old.execute("SET", "recreated", "current")
+    copy.copy_keys(with_queues=True)
+    assert new.execute("GET", "recreated") == "current"
+
+
 @pytest.mark.parametrize(("from_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
 def test_the_applications_database_becomes_the_first_whichever_variable_it_reads(
     pair: Pair, from_url: list[int], others: list[int]
