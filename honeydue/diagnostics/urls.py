@@ -75,6 +75,8 @@ class UrlResult:
     timed_out: bool = False
     is_required: bool = False
     rejects_login: bool = False
+    cluster: str = ""
+    """During a move, `ops status` sets the cluster that serves this URL: "old" or "new"."""
 
     @property
     def reached_cluster(self) -> bool:

@@ -12,6 +12,7 @@ from honeydue.clients.cloudflare import Record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
 from honeydue.release.drift.detection import Expected, unmodified
 from ops.pulumi.stack import Stack
@@ -58,6 +59,16 @@ class OldCluster:
     ) -> Iterable[Fact | Finding]:
         """Return what `ops status` should report about the migration from the old cluster."""
         return ()
+
+    def with_clusters(self, stack: Stack, results: Sequence[UrlResult]) -> Sequence[UrlResult]:
+        """Return the results of `ops status`, each with the cluster that serves its URL."""
+        return results
+
+    def with_advice(
+        self, stack: Stack, results: Sequence[UrlResult], findings: list[Finding]
+    ) -> list[Finding]:
+        """Return the findings of `ops status`, with the fixes that a second cluster allows."""
+        return findings
 
 
 current = OldCluster()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
 
 from honeydue.clients.cloudflare import Record, is_ours
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
-from honeydue.diagnostics.diagnosis import Fact, Finding
+from honeydue.diagnostics.diagnosis import Fact, Finding, Kind
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
 from honeydue.moving import standby
+from honeydue.moving.records import has_old_records, serving_cluster
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
 from ops.pulumi.stack import Stack
@@ -72,6 +76,53 @@ def old_record_ids(stack: Stack, records: Sequence[Record]) -> set[str]:
     if move.users == "new":
         moved = {record.name for record in records if is_ours(record)}
     return {record.id for record in records if not is_ours(record) and record.name not in moved}
+
+
+def with_clusters(stack: Stack, results: Sequence[UrlResult]) -> Sequence[UrlResult]:
+    """Add the cluster that DNS points to, or else the one in the stack file, to each result."""
+    if not (move := progress.of(stack)):
+        return results
+    records, zone = _records(stack), stack.settings.zone
+    return [
+        replace(result, cluster=serving_cluster(_host(result), records, zone) or move.users)
+        for result in results
+    ]
+
+
+def with_advice(
+    stack: Stack, results: Sequence[UrlResult], findings: list[Finding]
+) -> list[Finding]:
+    """Offer to move back if the new cluster fails its users. Never blame it for the old one."""
+    failing = {
+        result.url: result.cluster for result in results if result.error and result.connected
+    }
+    advised = []
+    for finding in findings:
+        if failing.get(finding.about) == "old":
+            fix = f"repair the old cluster, which serves this URL, or: {standby.command('new')}"
+            advised.append(replace(finding, kind=Kind.OTHER, fix=fix))
+        else:
+            advised.append(finding)
+    moved = [_host(result) for result in results if result.cluster == "new"]
+    is_broken = any(finding.critical and finding.kind is Kind.RELEASE for finding in advised)
+    if moved and (is_broken or "new" in failing.values()):
+        records, zone = _records(stack), stack.settings.zone
+        if not records or any(has_old_records(host, records, zone) for host in moved):
+            cause = "the old cluster can serve them while you repair this one"
+            fix = standby.command("old")
+            advised.append(Finding("the new cluster", "users are affected", "", cause, fix))
+    return advised
+
+
+def _host(result: UrlResult) -> str:
+    return urlsplit(result.url).netloc
+
+
+def _records(stack: Stack) -> Sequence[Record]:
+    try:
+        return stack.settings.cloudflare(optional=True).records()
+    except OpsError:
+        return ()
 
 
 def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from honeydue.clients.cloudflare import Record
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.release.drift.detection import Expected
 from ops.cluster import old_cluster
 from ops.moving import checks, progress, set_up
@@ -37,6 +38,14 @@ class _OldCluster(old_cluster.OldCluster):
         self, stack: Stack, cluster: Cluster | None, services: Services
     ) -> Iterable[Fact | Finding]:
         return checks.check(stack, cluster, services)
+
+    def with_clusters(self, stack: Stack, results: Sequence[UrlResult]) -> Sequence[UrlResult]:
+        return checks.with_clusters(stack, results)
+
+    def with_advice(
+        self, stack: Stack, results: Sequence[UrlResult], findings: list[Finding]
+    ) -> list[Finding]:
+        return checks.with_advice(stack, results, findings)
 
 
 def install() -> None:
