@@ -56,7 +56,7 @@ def check_this_machine(stack: Stack) -> None:
         stack.load()
 
 
-def _require_firewall_access(stack: Stack) -> None:
+def require_firewall_access(stack: Stack) -> None:
     """Offer to allow this machine's IP address if the firewall blocks it.
 
     `--yes` does not accept the offer, so that a CI runner's temporary address is never added to the
@@ -105,7 +105,7 @@ class Commands(typer.Typer):
         if self._preflight:
             self._preflight(stack)
         if self._needs_cluster:
-            _require_firewall_access(stack)
+            require_firewall_access(stack)
 
     def add(self, function: Function) -> Function:
         """Register a function as a command.

@@ -7,11 +7,10 @@ names. The copies match only requests that have a secret header, so users cannot
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import httpx
@@ -24,8 +23,10 @@ from honeydue.config.models import middlewares, services
 from honeydue.config.models.settings import Settings
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
-from honeydue.local.waiting import wait_until
+from honeydue.health.urls import OWN_REQUEST, request_headers
+from honeydue.local.waiting import no_report, wait_until
 from honeydue.moving.records import parked
+from honeydue.release.verification import smoke_test
 from ops.moving import routes
 from ops.moving.json_cluster import Cluster, Object
 from ops.moving.routes import IngressRule
@@ -140,23 +141,47 @@ def _difference(url: str, old: Reply, new: Reply) -> Difference | None:
     return Difference(url, f"lacks {missing}", f"is missing {missing}") if missing else None
 
 
+def failed_requests(settings: Settings, hosts: Sequence[str], token: str) -> list[Difference]:
+    """Send the required requests of these hosts to the new cluster. Return those that do not pass.
+
+    Call this inside `standby_fetcher`, with the same token.
+    """
+    checks, public = [], {}
+    for check in smoke_test.checks(settings.services, hosts, settings.login_header):
+        if check.is_required:
+            url = check.url.removeprefix("https://")
+            host, _, path = url.partition("/")
+            standby = f"https://{parked('new', host, settings.dns.zone)}/{path}"
+            public[standby] = url
+            checks.append(replace(check, url=standby, mark=token))
+    failed = []
+    for result in smoke_test.run(checks, no_report):
+        if result.blocked or not result.connected:
+            what = f"is in smokeTest, but could not be checked: {result.blocked or result.error}"
+            failed.append(Difference(public[result.url], f"is unchecked ({result.status})", what))
+        elif result.error:
+            what = f"is in smokeTest, but fails: {result.error}"
+            failed.append(Difference(public[result.url], f"fails ({result.status})", what))
+    return failed
+
+
 def public_reply(url: str) -> Reply:
     return _reply(_get(url))
 
 
 @contextmanager
-def standby_fetcher(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
+def standby_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterator[Fetch]:
     """Yield a function that requests a URL from the new cluster before DNS points to it.
 
     The requests go through Cloudflare to host names such as `standby-api.example.com`. Their
-    ingress routes exist only inside the `with` block.
+    ingress routes exist only inside the `with` block, and only for checks marked with `token`.
     """
     rules = [
         rule
         for rule in routes.rules_of(cluster)
         if rule.source.startswith("Ingress ") and rule.namespace == NAMESPACE and rule.host
     ]
-    token, zone = secrets.token_hex(16), settings.dns.zone
+    zone = settings.dns.zone
 
     def fetch(url: str) -> Reply:
         host, path = _host(url), url.removeprefix(_host(url))
@@ -165,7 +190,7 @@ def standby_fetcher(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
         standby, responses = parked("new", host, zone) + path, []
 
         def is_unmarked() -> list[str]:
-            responses.append(response := _get(standby, {_MARK: token}))
+            responses.append(response := _get(standby, token))
             is_final = response and (
                 _MARK in response.headers or _reply(response).status == _BLOCKED
             )
@@ -202,14 +227,14 @@ def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tup
 
     names = {host: f"{_NAME}-{n}" for n, host in enumerate(sorted({rule.host for rule in rules}))}
     for host, name in names.items():
-        request = {"Host": host, "X-Forwarded-Host": host, _MARK: ""}
+        request = {"Host": host, "X-Forwarded-Host": host}
         headers = {"customRequestHeaders": request, "customResponseHeaders": {_MARK: "yes"}}
         yield custom("Middleware", name, {"headers": headers})
     copies = [
         {
             "kind": "Rule",
             "match": f"Host(`{parked('new', rule.host, zone)}`) && PathPrefix(`{rule.path}`)"
-            f" && Header(`{_MARK}`, `{token}`)",
+            f" && Header(`Content-Type`, `{OWN_REQUEST}{token}`)",
             "middlewares": [
                 {"name": name.removeprefix(f"{NAMESPACE}-").removesuffix("@kubernetescrd")}
                 for name in (names[rule.host], *rule.middlewares)
@@ -222,10 +247,12 @@ def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tup
         yield custom("IngressRoute", _NAME, {"entryPoints": entry_points, "routes": copies})
 
 
-def _get(url: str, headers: Mapping[str, str] | None = None) -> httpx.Response | None:
+def _get(url: str, mark: str = "1") -> httpx.Response | None:
     try:
         with urls.client() as client:
-            return client.get(f"https://{url}", headers=headers, follow_redirects=False)
+            return client.get(
+                f"https://{url}", headers=request_headers(mark=mark), follow_redirects=False
+            )
     except (httpx.HTTPError, httpx.InvalidURL):
         return None
 

@@ -44,6 +44,8 @@ class ClusterSide:
         self.identity = ""
         """The UID of the kube-system namespace, or "" if the cluster is unreachable."""
         self.redis: RedisServer | None = None
+        self.shares_redis = False
+        """True if Redis may have users that the move does not switch."""
         self.problems: list[str] = []
 
     @contextmanager
@@ -159,6 +161,9 @@ class OldSide(ClusterSide):
             self.namespace = self.application.namespace
             self._identify()
             self.redis = self.application.redis if services.has_redis(declared) else None
+            hosts = {r.host for r in self.application.rules if r.namespace == self.namespace}
+            other_hosts = hosts - {"", *services.hosts(declared.values())}
+            self.shares_redis = bool(other_hosts) or not self.application.redis_workload
 
 
 class NewSide(ClusterSide):
@@ -166,9 +171,12 @@ class NewSide(ClusterSide):
 
     def __init__(self, stack: Stack, move: Move, declared: Services) -> None:
         super().__init__(move, declared, {name: name for name in declared})
+        self.progress: Mapping[str, str] = {}
+        """What the last `ops move` has recorded in this cluster."""
         with self._collecting_problems():
             self.cluster = Cluster(stack.connect())
             self._identify()
+            self.progress = standby.progress(self.cluster.client)
             if services.has_redis(declared):
                 self.redis = RedisServer.behind(self.cluster, NAMESPACE, REDIS)
 

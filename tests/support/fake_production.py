@@ -465,7 +465,9 @@ class FakeProduction:
 
     def deploy(self, *commits: str) -> None:
         """Replace the history with deploys of these commits, and push their images."""
-        history = deployed(*commits)
+        self.set_history(deployed(*commits))
+
+    def set_history(self, history: History) -> None:
         self.pulumi.forget(store.ARCHIVE, store.STASH)
         self.pulumi.resources += _history_resources(history)
         (self.folder / "registry/honeydue-api").mkdir(parents=True, exist_ok=True)

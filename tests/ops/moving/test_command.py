@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+import json
 import re
+import time
 from typing import Any, Final
+from unittest import mock
 
+import httpx2
 import pytest
 
+from honeydue.config import changes
+from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.moving import standby
-from ops.moving import progress
+from honeydue.release.verification import streak
+from ops.moving import command, progress
 from ops.release.apply import Outcome
 from tests.ops.moving.two_clusters import ADMIN, APEX, OLD_ADDRESS, Killed, TwoClusters
-from tests.support.fake_production import HOST, NODES, SERVER, FakeProduction
+from tests.support import releases
+from tests.support.fake_production import CONFIG, HOST, NODES, SERVER, FakeProduction
+from tests.support.fake_pulumi import secure
+from tests.support.redis import LocalRedis
 
 QUEUE: Final = "asynq:{default}:pending"
 
@@ -74,13 +84,15 @@ def test_a_repeated_move_does_not_restore_sessions_that_have_ended(
     assert prod.in_dns() == NODES
 
 
-def test_nothing_moves_without_consent_or_beside_another_command(
+def test_nothing_moves_without_consent_and_no_worker_moves_beside_another_command(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:
     assert prod.refuses("move --back", ["n"])
     prod.hold_lock()
-    assert prod.refuses("move --back --yes")
+    assert prod.refuses("move --yes")
     assert moved.steps == []
+    assert prod.ops("move --back --yes") == Outcome.FAILED
+    assert (moved.serving, moved.working) == ({"old"}, {"new"})
 
 
 def test_the_old_redis_data_is_not_abandoned_unasked(
@@ -88,7 +100,8 @@ def test_the_old_redis_data_is_not_abandoned_unasked(
 ) -> None:
     moved.old.lose()
     assert prod.refuses("move --yes")
-    assert prod.refuses("move --back --old-is-lost --yes")
+    assert prod.refuses("move --back", ["n"])
+    assert f"old-{HOST}: 522" in prod.output
 
 
 def test_users_are_not_moved_to_a_cluster_that_cannot_serve_them(
@@ -118,6 +131,206 @@ def test_a_move_needs_an_old_cluster_that_is_not_the_new_one(clusters: TwoCluste
         assert "new.yaml" in refusal(clusters, "new.yaml", **options).what
     clusters.stack.settings.set(progress.MOVE, None)
     assert progress.MOVE in refusal(clusters).what
+
+
+def require(prod: FakeProduction, *paths: object) -> None:
+    prod.edit({"honeydue:services.api.smokeTest": list(paths)})
+
+
+def suggested(prod: FakeProduction, flag: str) -> str:
+    """Return the arguments of the first `ops move` with this flag in the last output."""
+    return str(re.findall(rf"ops (move .*{flag}.*)", prod.output)[0])
+
+
+@pytest.mark.parametrize(("status", "flags"), [(503, ""), (429, ""), (503, "--old-is-lost")])
+def test_a_required_path_that_fails_or_cannot_be_checked_needs_to_be_accepted(
+    prod: FakeProduction, clusters: TwoClusters, status: int, flags: str
+) -> None:
+    require(prod, "/database")
+    clusters.new.paths["/database"] = status
+    if flags:
+        clusters.old.lose()
+    assert prod.refuses(f"move --yes {flags}")
+    assert f"{HOST}/database" in prod.output
+    assert "--back" not in prod.output
+    prod.ops(f"{suggested(prod, '--accept')} --yes")
+    assert clusters.serving == {"new"}
+
+
+def test_a_required_path_needs_a_streak_and_only_its_own_hosts_get_the_login(
+    prod: FakeProduction, clusters: TwoClusters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 30)
+    monkeypatch.setattr(streak, "REQUESTS_PER_SECOND", 1000)
+    require(prod, {"path": "/me", "login": True})
+    prod.edit({"honeydue:smokeTestHeader": secure("Authorization: Token walnut")})
+    assert prod.refuses("move", ["n"])
+    requests = clusters.old.requests + clusters.new.requests
+    logins = [r.host + r.path for r in requests if "Authorization" in r.headers]
+    assert set(logins) == {f"standby-{HOST}/me", f"standby.{APEX}/me"}
+    assert len(logins) > streak.IN_A_ROW
+
+
+def test_a_move_whose_users_get_errors_offers_to_move_back(
+    prod: FakeProduction, moved: TwoClusters
+) -> None:
+    moved.new.statuses[HOST] = 503
+    assert prod.ops("move --yes") == Outcome.FAILED
+    assert prod.ops(f"{suggested(prod, '--back')} --yes") == 0
+    require_finished(moved, "old")
+
+
+def status_of(prod: FakeProduction) -> tuple[set[str], list[str]]:
+    """Return the clusters that the URLs' results came from, and the fixes."""
+    prod.ops("status --json")
+    status = json.loads(prod.output[prod.output.index("{") :])
+    return {url["cluster"] for url in status["urls"]}, [f["fix"] for f in status["findings"]]
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_status_offers_to_move_back_while_users_get_errors_and_the_old_cluster_exists(
+    prod: FakeProduction, moved: TwoClusters, is_lost: bool
+) -> None:
+    moved.new.has_api = False
+    assert "ops move --back" not in status_of(prod)[1]
+    moved.new.statuses[HOST] = 503
+    if is_lost:
+        prod.lose(*NODES)
+        moved.new.lose()
+    origins, fixes = status_of(prod)
+    assert origins == {"new"}
+    assert "ops move --back" in fixes
+    with prod.clouds.cloudflare.store.transaction() as state:
+        state["records"] = {
+            i: r for i, r in state["records"].items() if r["content"] != OLD_ADDRESS
+        }
+    assert "ops move --back" not in status_of(prod)[1]
+
+
+def test_status_attributes_a_failure_before_the_move_to_the_old_cluster(
+    prod: FakeProduction, clusters: TwoClusters
+) -> None:
+    clusters.new.has_api = False
+    clusters.old.statuses[HOST] = 503
+    origins, fixes = status_of(prod)
+    assert origins == {"old"}
+    assert any(fix.endswith("ops move") for fix in fixes)
+    assert "ops move --back" not in fixes
+
+
+def test_moving_back_at_minute_59_switches_the_users_before_any_sleep(
+    moved: TwoClusters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    while_asleep: set[str] = set()
+    monkeypatch.setattr(command, "QUIET_MINUTES", range(1, 55))
+    monkeypatch.setattr(command, "datetime", mock.Mock(now=lambda _: mock.Mock(minute=59)))
+    monkeypatch.setattr(
+        command, "time", mock.Mock(sleep=lambda _: while_asleep.update(moved.serving))
+    )
+    moved.move(back=True)
+    assert while_asleep == {"old"}
+
+
+def test_moving_back_does_not_wait_for_clusters_that_hang(
+    prod: FakeProduction, moved: TwoClusters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(command, "PATIENCE_SECONDS", 0.1)
+    respond = prod.network.kubernetes
+    assert respond
+
+    def hang_until_the_switch(request: httpx2.Request) -> httpx2.Response:
+        deadline = time.monotonic() + 30
+        while moved.serving != {"old"}:
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+        return respond(request)
+
+    prod.network.kubernetes = hang_until_the_switch
+    assert prod.ops("move --back --yes") == 0
+    require_finished(moved, "old")
+
+
+def test_users_move_back_without_the_old_api_server_and_a_rerun_moves_the_workers(
+    prod: FakeProduction, moved: TwoClusters
+) -> None:
+    moved.old.has_api = False
+    assert prod.ops("move --back --yes") == Outcome.FAILED
+    assert (moved.serving, moved.working) == ({"old"}, {"new"})
+    assert re.search("users .* old .* workers .* new", prod.output)
+    assert all("--back" in line for line in re.findall("ops move.*", prod.output))
+    moved.old.has_api = True
+    assert prod.ops(f"{suggested(prod, '--back')} --yes") == 0
+    require_finished(moved, "old")
+
+
+@pytest.mark.usefixtures("moved")
+def test_moving_back_warns_of_later_migrations_and_changed_secrets(prod: FakeProduction) -> None:
+    first = changes.applied(CONFIG, {"honeydue:services.api.preDeploy": ["migrate"]})
+    second = changes.applied(
+        first, {"honeydue:release": "bbbbbbb", "honeydue:secrets.STRIPE_KEY": "walnut"}
+    )
+    production = releases.Production()
+    for config, expected in ((first, []), (second, ["revision 2", "secrets.STRIPE_KEY"])):
+        production = production.run(production.plan(config))
+        prod.set_history(production.history)
+        assert prod.refuses("move --back", ["n"])
+        assert re.findall(r"revision \d|secrets\.\w+", prod.output) == expected
+
+
+def both_redis(clusters: TwoClusters) -> tuple[LocalRedis, LocalRedis]:
+    assert clusters.old.redis
+    assert clusters.new.redis
+    return clusters.old.redis, clusters.new.redis
+
+
+def test_the_redis_that_had_the_users_wins_in_both_directions(with_redis: TwoClusters) -> None:
+    old, new = both_redis(with_redis)
+    for source, target in ((old, new), (new, old)):
+        target.execute("MSET", "changed", "stale", "ended", "stale")
+        target.execute("HSET", f"asynq:{{default}}:t:{target.port}", "state", "pending")
+        source.execute("SET", "changed", "current")
+        with_redis.move(back=target is old)
+        assert (target.execute("GET", "changed"), target.execute("GET", "ended")) == ("current", "")
+    assert len(old.execute("KEYS", "asynq:{default}:t:*").split()) == 2
+
+
+@pytest.mark.parametrize("back", [False, True])
+def test_no_session_is_deleted_after_a_killed_move(with_redis: TwoClusters, back: bool) -> None:
+    """Both clusters have users until DNS has propagated."""
+
+    def kill_after_the_switch() -> None:
+        if with_redis.serving == {"new"}:
+            raise Killed
+
+    with_redis.observe = kill_after_the_switch
+    assert with_redis.kill_a_move(after_steps=1000, back=False)
+    with_redis.observe = lambda: None
+    old, new = both_redis(with_redis)
+    target = old if back else new
+    target.execute("SET", "session", "live")
+    with_redis.move(back=back)
+    assert target.execute("GET", "session") == "live"
+
+
+def test_an_old_redis_with_users_of_another_host_keeps_its_keys(with_redis: TwoClusters) -> None:
+    with_redis.move()
+    with_redis.old.add_ingress("identity", f"login.{APEX}")
+    old, _ = both_redis(with_redis)
+    old.execute("SET", "session", "live")
+    with_redis.move(back=True)
+    assert old.execute("GET", "session") == "live"
+
+
+def test_users_move_back_although_redis_fails(
+    prod: FakeProduction, with_redis: TwoClusters
+) -> None:
+    old, new = both_redis(with_redis)
+    old.execute("SET", "session", "live")
+    with_redis.move()
+    new.execute("ACL", "SETUSER", "default", "-info")
+    assert prod.ops("move --back --yes") == Outcome.FAILED
+    assert with_redis.serving == {"old"}
+    assert old.execute("GET", "session") == "live"
 
 
 @pytest.mark.gate
