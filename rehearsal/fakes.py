@@ -80,7 +80,7 @@ def serve(home: Home) -> None:
         redis = RedisPods(home.nodes / "redis", at.block, cluster)
         running.callback(redis.stop)
         heartbeat.install(home, at.edge, cluster, redis, running)
-        old = OldProduction(home, at.block, store, cluster, way=routing, redis=redis)
+        old = OldProduction(home, at, store, cluster, way=routing, redis=redis)
         running.callback(old.stop)
         running.callback(_s3_vendor(home, at).stop)
         server = running.enter_context(

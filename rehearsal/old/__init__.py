@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from rehearsal.clouds.http import Store
     from rehearsal.cluster.datacenter import LocalDatacenter
     from rehearsal.redis import RedisPods
+    from rehearsal.serve import Place
     from rehearsal.traffic.routing import Routing
 
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
@@ -54,7 +55,7 @@ class OldProduction:
     def __init__(
         self,
         home: Home,
-        block: int,
+        at: Place,
         zone: Store,
         cluster: LocalDatacenter,
         *,
@@ -62,7 +63,8 @@ class OldProduction:
         redis: RedisPods,
     ) -> None:
         self._home, self._zone, self._cluster, self._way = home, zone, cluster, way
-        self._address, self._redis = f"127.{block}.254.1", redis
+        self._address, self._redis = f"127.{at.block}.254.1", redis
+        self._database = at.database
         self._programs: Programs | None = None
         self.folder = home.root / "old"
         self.kubeconfig = self.folder / "kubeconfig"
@@ -77,7 +79,9 @@ class OldProduction:
         This applies to both the old, manually installed cluster and the Pulumi-managed one.
         """
         self.folder.mkdir(parents=True, exist_ok=True)
-        self._programs = self._programs or Programs(self.folder, self._cluster, self._redis)
+        self._programs = self._programs or Programs(
+            self.folder, self._cluster, self._redis, self._database
+        )
 
     def start(self) -> None:
         first = not (self.folder / "user-data").exists()
@@ -196,6 +200,7 @@ The old production is running. Move it as described in docs/moving-in.md:
   eval "$(.venv/bin/python -m rehearsal env)"
   ops init --from {kubeconfig}
       When prompted for the checkout of web, enter: {Path(kubeconfig).with_name("web")}
+      When prompted for a smoke test path, enter: /api/database
   pulumi up
   ops move
   python -m rehearsal lose old

@@ -21,6 +21,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import EXAMPLE
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
 from rehearsal.redis import RedisPods, api_of
+from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools.go import GoProgram
 
 WEB: Final = Path(__file__).with_name("web")
@@ -37,7 +38,10 @@ class Programs:
     The worker and Jobs append their output to the file `<folder>/sent`.
     """
 
-    def __init__(self, folder: Path, datacenter: LocalDatacenter, redis: RedisPods) -> None:
+    def __init__(
+        self, folder: Path, datacenter: LocalDatacenter, redis: RedisPods, database: str
+    ) -> None:
+        self._database = database
         self._folder, self._datacenter, self._redis = folder, datacenter, redis
         self._listeners = [Listener(Response("ok\n")).start()]  # the worker's health port
         self._proxy: Callable[[Kubelets, str], str] = cache(self._new_proxy)
@@ -61,6 +65,10 @@ class Programs:
         given = files | container.environment
         variables = {name: re.sub(r"([\w.-]+):6379", redis, given[name]) for name in given}
         variables |= {"HOST": "127.0.0.1", "PORT": str(port)}
+        if variables.get("DB_HOST", "").endswith(".honeydue.test"):
+            variables["DB_HOST"] = self._database
+        if variables.get("DB_PORT") == "5432":
+            variables["DB_PORT"] = str(DATABASE_PORT)
         logged = ["sh", "-c", 'exec "$@" >> "$0"', sent]
         if container.arguments:  # a migration, or a scheduled job
             return Program([*logged, "echo", "ran", *container.arguments], variables)

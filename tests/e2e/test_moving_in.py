@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+import socket
 from base64 import b64encode
+from collections.abc import Iterator
 
 import pytest
 
+from honeydue.diagnostics.urls import TIMEOUT_SECONDS
 from ops.moving.behaviour import SECURITY_HEADERS
 from tests.e2e.setups import keep_one_node, rehearse, set_constant
 from tests.support import sampling
@@ -18,6 +21,7 @@ API, APP, ADMIN = (f"{name}.honeydue.test" for name in ("api", "app", "admin"))
 HOSTS = (API, APP, ADMIN, "honeydue.test", "www.honeydue.test")
 CREDENTIALS = {"Authorization": f"Basic {b64encode(b'trey:rehearsal').decode()}"}
 MOVE = (*OPS, "move", "--yes")
+DATABASE_PORT = "honeydue:services.api.environment.DB_PORT"
 STEPS = (
     "sessions and caches",
     "switching traffic to",
@@ -38,13 +42,24 @@ def ready_to_move(operator: Operator) -> None:
     keep_one_node(operator)
     operator.edit("honeydue:secrets", lambda _: {})
     old = operator.home / "old"
-    typed = f"{old}/web\n/\n"  # Simulated pods cannot reach the database.
+    typed = f"{old}/web\n/api/database\n"
     output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=typed)
     (operator.home / "init.log").write_text(output)
+    # The new api finds the database's port closed, as if an allow list did not include its node.
+    with socket.create_server(("", 0)) as free:
+        operator.must(*SET, "--type", "string", DATABASE_PORT, str(free.getsockname()[1]))
     operator.up()
 
 
 pytestmark = [pytest.mark.gate, pytest.mark.sampled, pytest.mark.production(setup=ready_to_move)]
+
+
+@pytest.fixture
+def open_database(operator: Operator) -> Iterator[None]:
+    """Accept the new api's connections, which is all that /api/database needs."""
+    port = operator.settings()["honeydue:services"]["api"]["environment"]["DB_PORT"]
+    with socket.create_server(("", int(port)), backlog=1000):
+        yield
 
 
 def users_are_at(operator: Operator) -> set[str]:
@@ -74,8 +89,11 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
         assert secret not in plaintext
     services = operator.settings()["honeydue:services"]
     assert set(services) == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
-    assert services["api"]["smokeTest"] == ["/"]
+    assert services["api"]["smokeTest"] == ["/api/database"]
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
+    assert operator.settings()["honeydue:database"]["directHost"] == "direct.honeydue.test"
+    warned = set(re.findall(r"warning: honeydue:(\S+)", output))
+    assert warned == {"environment.DB_SSLMODE"}, "only the old cluster's own weakness"
     assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
         "Deployment worker",
@@ -88,6 +106,18 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
     assert users_are_at(operator) == {"old"}
 
 
+def test_no_user_is_moved_while_the_new_cluster_cannot_reach_the_database(
+    operator: Operator,
+) -> None:
+    timeout = "honeydue.diagnostics.urls.TIMEOUT_SECONDS"
+    set_constant(operator, timeout, 8)
+    output = output_of(operator, *MOVE, code=1)
+    set_constant(operator, timeout, TIMEOUT_SECONDS)
+    assert re.search(rf"{API}/api/database .* 503", output)
+    assert users_are_at(operator) == {"old"}
+
+
+@pytest.mark.usefixtures("open_database")
 def test_a_killed_move_and_a_move_back_lose_no_request_no_session_and_no_task(
     operator: Operator, user: User
 ) -> None:
@@ -116,6 +146,7 @@ def test_a_killed_move_and_a_move_back_lose_no_request_no_session_and_no_task(
     assert sorted(sent(operator)) == sorted(user.reminders), "some were sent twice"
 
 
+@pytest.mark.usefixtures("open_database")
 def test_production_needs_no_old_server_after_the_move_and_switches_to_strict_tls(
     operator: Operator, user: User
 ) -> None:
