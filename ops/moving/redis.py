@@ -98,6 +98,10 @@ class RedisServer:
         size = int(info.get("maxmemory", 0)) or 2 * int(info.get("used_memory", 0))
         return -(-size // 2**20), info.get("maxmemory_policy", "noeviction")
 
+    def run_id(self) -> bytes:
+        """Return an ID that changes when the server restarts."""
+        return b"".join(re.findall(rb"run_id:(\w+)", self._cli("INFO", "server")))
+
     def waiting_tasks(self) -> int:
         return sum(self.run("queue", "count", database)[0] for database in self.databases())
 
@@ -179,6 +183,7 @@ class RedisCopy:
     def __init__(self, source: RedisServer, target: RedisServer) -> None:
         self._source, self._target = source, target
         self._copied: dict[Key, Copied] = {}
+        self._source_run = b""
         self.left_out: dict[str, str] = {}
         """Maps each Redis key that could not be copied to its data type.
 
@@ -193,10 +198,13 @@ class RedisCopy:
         self._copied |= {key: Copied(None, digest) for key, digest in digests.items()}
 
     def copy_keys(self, *, with_queues: bool) -> None:
+        self._source_run = self._source_run or self._source.run_id()
         deleted = set(self._copied)
         for database, entries in self._source.batches("export"):
             deleted -= {(database, entry["key"]) for entry in entries}
             self._write(database, [e for e in entries if with_queues or e["kind"] not in _QUEUES])
+        if deleted and self._source.run_id() != self._source_run:
+            return  # The source may have lost these keys in a restart.
         for database in {database for database, _ in deleted}:
             keys = [key for number, key in deleted if number == database]
             self._write(

@@ -25,7 +25,7 @@ class LocalRedis:
 
     def __enter__(self) -> Self:
         cache.make(binaries.SERVERS)
-        self.folder.mkdir()
+        self.folder.mkdir(exist_ok=True)
         client = self.folder / "redis-cli"
         client.write_text(f'#!/bin/sh\nexec {shutil.which("redis-cli")} -p {self.port} "$@"\n')
         client.chmod(0o755)

@@ -127,6 +127,18 @@ def test_replacing_stale_keys_spares_possible_tasks_and_later_writes(pair: Pair)
     assert new.execute("GET", "recreated") == "current"
 
 
+def test_keys_that_the_source_loses_in_a_restart_are_not_deleted(pair: Pair) -> None:
+    old, new = pair
+    old.execute("SET", "session", "live")
+    copy = RedisCopy(server(old), server(new))
+    copy.copy_keys(with_queues=False)
+    old.__exit__()
+    with old:
+        assert not old.execute("GET", "session")
+        copy.copy_keys(with_queues=True)
+    assert new.execute("GET", "session") == "live"
+
+
 @pytest.mark.parametrize(("from_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
 def test_the_applications_database_becomes_the_first_whichever_variable_it_reads(
     pair: Pair, from_url: list[int], others: list[int]
