@@ -30,7 +30,6 @@ from honeydue.config.models.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
-from honeydue.moving import standby
 from honeydue.moving.records import Side, has_old_records, renames, serving_cluster
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
@@ -221,8 +220,11 @@ class Mover:
 
     def _rerun(self, **flags: str | bool) -> str:
         """Return this run's command line, with more flags."""
+        return self._command(back=self._back, old_is_lost=self._old_is_lost, **flags)
+
+    def _command(self, **flags: str | bool) -> str:
         file = shlex.quote(self._kubeconfig) if self._kubeconfig else ""
-        return suggest.ops("move", file, back=self._back, old_is_lost=self._old_is_lost, **flags)
+        return suggest.ops("move", file, **flags)
 
     def with_whereabouts(self, error: OpsError) -> OpsError:
         """Add where the users and the workers are to an error, and offer to move back."""
@@ -243,9 +245,10 @@ class Mover:
             where += f" The workers are on the {self._worker} cluster."
         fix = error.fix or self._rerun()
         if users == "new" and can_move_back and not (self._back or self._old_is_lost):
-            fix += f"\n       To move back to the old cluster: {standby.command('old')}"
-        if self._back and self._worker == "none":
-            fix += f"\n       To return to the new cluster: {standby.command('new')}"
+            fix += f"\n       To move back to the old cluster: {self._command(back=True)}"
+        if self._back and users == "old":
+            fix += f"\n       To return to the new cluster: {self._command()}"
+            fix += " (with --old-is-lost if the old one is down)"
         return OpsError(f"{error.what}\n  {where}", fix)
 
     def _no_access(self) -> OpsError:
@@ -322,13 +325,15 @@ class Mover:
         old = self._old
         if old.problems or not old.application:
             return [*old.problems, "The workers will not move until the old ones can start."]
-        names = [
-            rule.service
-            for host in self._settings.hosts
-            for rule in old.application.rules_for(host)
-            if rule.namespace == old.namespace
-        ]
-        return list(old.unready(names))
+        return list(old.unready(self._old_services()))
+
+    def _old_services(self) -> list[str]:
+        """Return the old cluster's Services for our hosts."""
+        old = self._old.application
+        if not old:
+            return []
+        rules = [rule for host in self._settings.hosts for rule in old.rules_for(host)]
+        return sorted({rule.service for rule in rules if rule.namespace == old.namespace})
 
     def describe_the_copy(self) -> None:
         """Print what will happen to the keys in the target's Redis."""
@@ -504,6 +509,12 @@ class Mover:
                 f"repair the old cluster, or remove a deleted worker from {MOVE}.workers. "
                 f"Then: {self._rerun()}",
             )
+        # The workers probably share the cause, such as a changed password.
+        if down := [name for name in self._old_services() if self._old.is_down(name)]:
+            raise OpsError(
+                f"the old cluster has no ready pod of {', '.join(down)}, so no worker was moved",
+                f"repair each of these there, or scale it to 0. Then: {self._rerun()}",
+            )
         if not self._new.identity and (address := firewall.blocked_address(self._stack)):
             raise OpsError(
                 f"the firewall does not allow this machine ({address}) to stop the new workers",
@@ -633,7 +644,8 @@ class Mover:
         ):
             raise OpsError(
                 "sessions and queued tasks were not copied",
-                f"when both clusters are reachable: {self._rerun()}",
+                "the sessions and other keys stay behind. To copy Asynq's tasks when both "
+                f"clusters are reachable: {self._rerun()}",
             )
         if failing := [f"{result.url}: {result.error}" for result in results if result.error]:
             what = "\n    ".join(["users get errors", *failing])

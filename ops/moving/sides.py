@@ -72,6 +72,11 @@ class ClusterSide:
                 if (ready := sum(is_true(pod, "Ready") for pod in pods)) < max(len(pods), 1):
                     yield f"the {self.name} cluster: {name} has {ready} of {len(pods)} pods ready"
 
+    def is_down(self, name: str) -> bool:
+        """Return whether this Service has pods, but no ready one."""
+        pods = pods_of(self.cluster, "Service", self.namespace, name)
+        return bool(pods) and not any(is_true(pod, "Ready") for pod in pods)
+
     def working(self) -> set[str]:
         """Return the workers that have a pod or an unsuspended CronJob in this cluster."""
         working = set()

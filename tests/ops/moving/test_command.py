@@ -257,10 +257,26 @@ def test_users_move_back_without_the_old_api_server_and_a_rerun_moves_the_worker
     assert prod.ops("move --back --yes") == Outcome.FAILED
     assert (moved.serving, moved.working) == ({"old"}, {"new"})
     assert re.search("users .* old .* workers .* new", prod.output)
-    assert all("--back" in line for line in re.findall("ops move.*", prod.output))
+    to_finish, to_return = prod.output.split("To return to the new cluster")
+    assert all("--back" in line for line in re.findall("ops move.*", to_finish))
+    assert "--old-is-lost" in to_return
     moved.old.has_api = True
     assert prod.ops(f"{suggested(prod, '--back')} --yes") == 0
     require_finished(moved, "old")
+
+
+def test_the_new_workers_keep_running_while_the_old_pods_cannot(
+    prod: FakeProduction, clusters: TwoClusters
+) -> None:
+    clusters.move()
+    for name, pod in clusters.old.objects["pods"].items():
+        if "api" in name:
+            pod["status"]["conditions"][0]["status"] = "False"
+    clusters.kubeconfig.rename(clusters.kubeconfig.with_name("other.yaml"))
+    assert prod.ops("move other.yaml --back --yes") == Outcome.FAILED
+    assert (clusters.serving, clusters.working) == ({"old"}, {"new"})
+    assert "no ready pod" in prod.output
+    assert "To return to the new cluster: ops move other.yaml" in prod.output
 
 
 @pytest.mark.usefixtures("moved")
