@@ -11,6 +11,8 @@ import pytest
 
 from honeydue.diagnostics.urls import TIMEOUT_SECONDS
 from ops.moving.behaviour import SECURITY_HEADERS
+from rehearsal.home import Home
+from rehearsal.serve import place
 from tests.e2e.setups import keep_one_node, rehearse, set_constant
 from tests.support import sampling
 from tests.support.actions import SET, UP, output_of
@@ -21,7 +23,7 @@ API, APP, ADMIN = (f"{name}.honeydue.test" for name in ("api", "app", "admin"))
 HOSTS = (API, APP, ADMIN, "honeydue.test", "www.honeydue.test")
 CREDENTIALS = {"Authorization": f"Basic {b64encode(b'trey:rehearsal').decode()}"}
 MOVE = (*OPS, "move", "--yes")
-DATABASE_PORT = "honeydue:services.api.environment.DB_PORT"
+DATABASE_PORT = 5999
 STEPS = (
     "sessions and caches",
     "switching traffic to",
@@ -46,8 +48,8 @@ def ready_to_move(operator: Operator) -> None:
     output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=typed)
     (operator.home / "init.log").write_text(output)
     # The new api finds the database's port closed, as if an allow list did not include its node.
-    with socket.create_server(("", 0)) as free:
-        operator.must(*SET, "--type", "string", DATABASE_PORT, str(free.getsockname()[1]))
+    setting = "honeydue:services.api.environment.DB_PORT"
+    operator.must(*SET, "--type", "string", setting, str(DATABASE_PORT))
     operator.up()
 
 
@@ -57,8 +59,8 @@ pytestmark = [pytest.mark.gate, pytest.mark.sampled, pytest.mark.production(setu
 @pytest.fixture
 def open_database(operator: Operator) -> Iterator[None]:
     """Accept the new api's connections, which is all that /api/database needs."""
-    port = operator.settings()["honeydue:services"]["api"]["environment"]["DB_PORT"]
-    with socket.create_server(("", int(port)), backlog=1000):
+    address = place(Home(operator.home)).database
+    with socket.create_server((address, DATABASE_PORT), backlog=1000):
         yield
 
 

@@ -236,7 +236,6 @@ def test_moving_back_does_not_wait_for_clusters_that_hang(
 ) -> None:
     monkeypatch.setattr(command, "PATIENCE_SECONDS", 0.1)
     respond = prod.network.kubernetes
-    assert respond
 
     def hang_until_the_switch(request: httpx2.Request) -> httpx2.Response:
         deadline = time.monotonic() + 30
