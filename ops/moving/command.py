@@ -87,6 +87,8 @@ def move(
 
     Stops first if the new cluster fails a `smokeTest` path, or responds differently.
     """
+    if not back:
+        stack.outputs()  # An outdated stack needs an upgrade, not advice on its settings.
     settings = stack.settings.checked()
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
