@@ -10,10 +10,8 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from threading import Thread
 from typing import Any, Final, Literal, TypeVar
 
 import hcloud
@@ -28,6 +26,7 @@ from hcloud.servers import Server
 from hcloud.ssh_keys import SSHKey
 
 from honeydue import suggest
+from honeydue.clients import threads
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
@@ -228,16 +227,7 @@ def _with_deadline(read: Callable[[], Result]) -> Result:
 
     This limits the wait for the Hetzner SDK, whose retries cannot be turned off.
     """
-    result: Future[Result] = Future()
-
-    def run() -> None:
-        try:
-            result.set_result(read())
-        except Exception as error:
-            result.set_exception(error)
-
-    Thread(target=run, daemon=True).start()  # An executor's thread would delay the process's exit.
-    return result.result(OPTIONAL_SECONDS + 1)
+    return threads.start(read).result(OPTIONAL_SECONDS + 1)
 
 
 def _can_retry_read(error: Exception) -> bool:

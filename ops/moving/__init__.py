@@ -7,7 +7,7 @@ values, egress                    find the old pods' secrets and outbound ports
 images, take_over, set_up         write settings that reproduce its workloads
 coverage, behaviour               report what was not imported, and which responses differ
 command, sides, redis, progress   move traffic, workers and Redis data
-risks, background                 warn before a move back, and limit how long it waits
+risks                             warns before a move back
 json_cluster                      reads both clusters' objects as JSON
 checks                            checks for `ops status` while both clusters exist
 """

@@ -23,6 +23,7 @@ from typing import Annotated, Final
 import typer
 
 from honeydue import suggest
+from honeydue.clients import threads
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.models.services import has_redis
@@ -34,7 +35,7 @@ from honeydue.moving.records import Side, has_old_records, renames, serving_clus
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
-from ops.moving import background, behaviour, progress, risks, routes
+from ops.moving import behaviour, progress, risks, routes
 from ops.moving.behaviour import Reply
 from ops.moving.coverage import CoverageReport, as_text
 from ops.moving.progress import MOVE
@@ -160,8 +161,8 @@ class Mover:
     def observe(self) -> None:
         """Read DNS, and start reading both clusters. `_old` and `_new` wait for the results."""
         common = (self._stack, self._move, self._settings.services)
-        self._reading_old = background.start(lambda: OldSide(*common, self._kubeconfig))
-        self._reading_new = background.start(lambda: NewSide(*common))
+        self._reading_old = threads.start(lambda: OldSide(*common, self._kubeconfig))
+        self._reading_new = threads.start(lambda: NewSide(*common))
         self._records = self._cloudflare.records()
         self._renames = renames(
             self._records, self._settings.dns.zone, self._settings.hosts, self._to
@@ -306,7 +307,7 @@ class Mover:
             "the old cluster": self._old_warnings,
             "the new cluster": lambda: self._new.problems,
         }
-        running = {subject: background.start(check) for subject, check in checks.items()}
+        running = {subject: threads.start(check) for subject, check in checks.items()}
         with waiting("Checking both clusters"):
             wait(running.values(), PATIENCE_SECONDS)
         for subject, check in running.items():
@@ -467,9 +468,9 @@ class Mover:
         if self._has_read_both and self._redis and self._renames:
             try:
                 with phase("copying sessions and caches"):
-                    stale = background.start(self._stale_keys).result(PATIENCE_SECONDS)
+                    stale = threads.start(self._stale_keys).result(PATIENCE_SECONDS)
                     self._redis.mark_as_stale(stale)
-                    copying = background.start(self._copy_sessions)
+                    copying = threads.start(self._copy_sessions)
                     copying.result(PATIENCE_SECONDS)
             except (OpsError, TimeoutError):
                 say("Redis is failing or slow, so sessions may be missing or stale.", "yellow")

@@ -1,4 +1,4 @@
-"""Lets `ops move --back` stop waiting for a cluster that hangs."""
+"""Lets a caller stop waiting for a request that hangs."""
 
 from __future__ import annotations
 
