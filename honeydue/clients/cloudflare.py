@@ -113,10 +113,6 @@ class Cloudflare:
         suffix = f"{CREATED_BY}{stack}"
         return [record for record in self.records() if (record.comment or "").endswith(suffix)]
 
-    def delete(self, record: Record) -> None:
-        with self._request("delete a DNS record"):
-            self._sdk.dns.records.delete(record.id, zone_id=self._zone)
-
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
         """Give each DNS record its new name, in the given order and in one transaction."""
         patches = [

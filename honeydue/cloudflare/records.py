@@ -59,27 +59,22 @@ class Dns(pulumi.ComponentResource):
                 if node.name in args.servers:
                     after.append(args.servers[node.name])
                 dns_name = f"{node.name}.{record_name}" if node.name in args.down else record_name
-                contents = {"A": node.ipv4}
-                # Deleting the records of version 3.1 would make a rollback depend on Cloudflare.
-                if args.plan.is_offline and f"{host}-{node.name}-aaaa" in args.plan.ipv6_records:
-                    contents["AAAA"] = node.ipv6
-                for kind, content in contents.items():
-                    record = cloudflare.DnsRecord(
-                        f"{host}-{node.name}-{kind.lower()}",
-                        zone_id=args.zone_id,
-                        name=dns_name,
-                        type=kind,
-                        content=content,
-                        proxied=True,  # the nodes' firewall lets only Cloudflare in
-                        ttl=1,  # "automatic", the only value that a proxied record may have
-                        comment=f"{node.name}{CREATED_BY}{args.stack}",
-                        opts=pulumi.ResourceOptions(
-                            parent=self,
-                            depends_on=after,
-                            # `ops nodes` and `ops move` rename records.
-                            ignore_changes=["name"] if args.plan.is_offline else None,
-                        ),
-                    )
-                    self.records.append(record)
+                record = cloudflare.DnsRecord(
+                    f"{host}-{node.name}-a",
+                    zone_id=args.zone_id,
+                    name=dns_name,
+                    type="A",
+                    content=node.ipv4,
+                    proxied=True,  # the nodes' firewall lets only Cloudflare in
+                    ttl=1,  # "automatic", the only value that a proxied record may have
+                    comment=f"{node.name}{CREATED_BY}{args.stack}",
+                    opts=pulumi.ResourceOptions(
+                        parent=self,
+                        depends_on=after,
+                        # `ops nodes` and `ops move` rename records.
+                        ignore_changes=["name"] if args.plan.is_offline else None,
+                    ),
+                )
+                self.records.append(record)
         self.urls = tuple(f"https://{host}" for host in args.hosts)
         self.register_outputs({"urls": list(self.urls)})

@@ -25,14 +25,11 @@ class ZonePlan:
     """The value of each zone setting."""
     records: Collection[tuple[str, str]] = ()
     """The name and content of each DNS record. Some types, such as CAA, have no content."""
-    ipv6_records: Collection[str] = ()
-    """The resource names of the AAAA records that version 3.1 created."""
     is_offline: bool = False
     """True if this run must work without Cloudflare. It then checks and renames nothing there."""
 
 
 def plan_zone(previous: State, operation: Operation) -> ZonePlan:
-    names = [entry["urn"].rpartition("::")[2] for entry in previous.resources]
     return ZonePlan(
         settings={
             setting.get("settingId", ""): setting.get("value")
@@ -41,7 +38,6 @@ def plan_zone(previous: State, operation: Operation) -> ZonePlan:
         records={
             (record["name"], record.get("content", "")) for record in previous.of_type(":DnsRecord")
         },
-        ipv6_records={name for name in names if name.endswith("-aaaa")},
         is_offline=operation.is_rollback,
     )
 

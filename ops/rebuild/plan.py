@@ -84,9 +84,6 @@ def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
     yield steps.CompleteState()
     if facts.vendors.images.to_build:
         yield steps.ForgetBuilds(facts.settings)
-    ipv6_records = [record for record in survey.records if record.type == "AAAA"]
-    if ipv6_records and survey.losses.keys_missing:
-        yield steps.DeleteIpv6Records(ipv6_records)
     if scope.recreates_cluster:
         yield steps.DiscardCluster(scope.to_reinstall, scope.replaces_keys)
     if scope.relocated:

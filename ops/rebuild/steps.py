@@ -15,7 +15,6 @@ from typing import Final
 from pulumi.automation.events import EngineEvent
 
 from honeydue import suggest
-from honeydue.clients.cloudflare import Record
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.changes import IMAGES
@@ -251,21 +250,6 @@ class ForgetBuilds(Step):
     def run(self, context: Context) -> None:
         with _editing_the_state(context.stack) as state:
             forget(state, names=[f"Command::release{end}" for end in build_groups(self.settings)])
-
-
-@dataclass(frozen=True)
-class DeleteIpv6Records(Step):
-    """Deletes the AAAA records of version 3.1, which Pulumi cannot do after a loss of its state."""
-
-    records: Sequence[Record]
-
-    def describe(self) -> Iterator[Line]:
-        yield "DNS", "this stack's AAAA records will be deleted, because they are no longer used"
-
-    def run(self, context: Context) -> None:
-        cloudflare = context.stack.settings.cloudflare()
-        for record in self.records:
-            cloudflare.delete(record)
 
 
 @dataclass(frozen=True)

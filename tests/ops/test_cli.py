@@ -19,7 +19,6 @@ from tests.support.fake_stack import FakeStack
 from tests.support.minimal_stack import Production
 
 ARGUMENTS = {"run": ["api", "--", "true"], "restart": ["api"]}
-READ_THE_STATE = [name for name in cli.COMMANDS if name not in ("init", "allow-ip")]
 
 
 @pytest.mark.usefixtures("production")
@@ -88,29 +87,6 @@ def test_after_make_down_each_command_suggests_make_rehearse(
     monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
     assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
     assert "fix: make rehearse" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize(
-    ("name", "leftover"),
-    [
-        *((name, "pulumi:index:Stash::releases") for name in READ_THE_STATE),
-        ("deploy", "kubernetes:networking.k8s.io/v1:NetworkPolicy::policies-allow-dns"),
-    ],
-)
-@pytest.mark.gate
-def test_each_command_refuses_a_stack_that_is_older_than_the_previous_version(
-    production: Production, name: str, leftover: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    state = json.loads(production.state.read_text())
-    resource = {
-        "urn": f"urn:pulumi:test::honeydue::{leftover}",
-        "type": leftover.split("::", maxsplit=1)[0],
-    }
-    state["checkpoint"]["latest"]["resources"].append(resource)
-    production.state.write_text(json.dumps(state))
-    assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
-    assert "upgrade it to 3.1.0 first" in "".join(capsys.readouterr())
-    assert json.loads(production.state.read_text()) == state
 
 
 @pytest.mark.gate

@@ -25,8 +25,6 @@ PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
 OWN_TYPES: Final = ("honeydue:", "pulumi:")
 """The type prefixes of our top-level resources: components, providers and Stashes."""
 EXTRAS_PAGE: Final = "docs/book/16-your-own-resources.md"
-_BEFORE_VERSION_3: Final = (":NetworkPolicy::policies-allow-dns", ":Stash::releases")
-"""The URN suffixes of resources that a successful upgrade to version 3.0.0 deletes."""
 
 Entry = dict[str, Any]
 """A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
@@ -99,11 +97,11 @@ def parse(exported: str) -> dict[str, Any]:
     Raises OpsError if the state is too old for this version of the program.
     """
     deployment = {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
-    if any(_is_too_old(entry) for entry in deployment["resources"]):
+    if any(_is_too_old(entry["urn"]) for entry in deployment["resources"]):
         raise OpsError(
-            "this stack was last deployed by a version of this program that is older than 3.1.0. "
+            "this stack was last deployed by a version of this program that is older than 3.2.0. "
             "Nothing was changed",
-            'upgrade it to 3.1.0 first; see "Upgrading an older stack" in CHANGELOG.md',
+            'upgrade it to 3.2.0 first; see "Upgrading an older stack" in CHANGELOG.md',
         )
     resources = deployment["resources"]
     return deployment | {
@@ -131,13 +129,9 @@ def describe(urn: str) -> str:
     return f"{types.rpartition(':')[2]} {name}"
 
 
-def _is_too_old(entry: Entry) -> bool:
-    """Return True if an upgrade to version 3.1.0 would have rewritten or deleted this resource."""
-    urn: str = entry["urn"]
-    if urn.endswith("honeydue:release:History::history"):
-        stored = entry.get("outputs") or {}  # It is empty until a run has ended.
-        return "sequence" in stored and "replaced" not in stored
-    return urn.endswith(_BEFORE_VERSION_3)
+def _is_too_old(urn: str) -> bool:
+    """Return True for a node's AAAA record. The first deploy with version 3.2.0 deletes those."""
+    return "honeydue:cloudflare:Dns$" in urn and urn.endswith("-aaaa")
 
 
 def _unwrap(value: dict[str, Any]) -> Any:

@@ -8,24 +8,19 @@ import pytest
 
 from honeydue.clients.pulumi import state
 from honeydue.errors import OpsError
-from honeydue.release.history import store
-from honeydue.release.history.history import History
+
+RECORD = "cloudflare:index/dnsRecord:DnsRecord"
 
 
-def exported(history: object) -> str:
-    urn = f"urn:pulumi:prod::honeydue::{store.ARCHIVE}::history"
-    entry = {"urn": urn, "type": store.ARCHIVE, "outputs": history}
+def exported(parent: str, name: str) -> str:
+    entry = {"urn": f"urn:pulumi:prod::honeydue::{parent}{RECORD}::{name}", "type": RECORD}
     return json.dumps({"deployment": {"resources": [entry]}})
 
 
-def test_a_stack_that_version_3_0_deployed_last_is_refused() -> None:
-    history = {"sequence": 4, "revisions": [], "releases": "{}", "rollouts": {}}
-    with pytest.raises(OpsError, match=r"older than 3\.1\.0"):
-        state.parse(exported(history))
+def test_a_stack_that_is_older_than_the_previous_version_is_refused() -> None:
+    with pytest.raises(OpsError, match=r"older than 3\.2\.0"):
+        state.parse(exported("honeydue:cloudflare:Dns$", "example.com-honeydue-1-aaaa"))
 
 
-@pytest.mark.parametrize(
-    "history", [store.encode(History(), 4), None], ids=["deployed", "interrupted"]
-)
-def test_a_newer_stack_is_accepted(history: object) -> None:
-    assert state.parse(exported(history))["resources"]
+def test_the_operators_own_aaaa_record_is_accepted() -> None:
+    assert state.parse(exported("", "mail-aaaa"))["foreign"]

@@ -310,19 +310,6 @@ def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_
     assert prod.ops(f"{UNATTENDED} --dry-run") == 0
 
 
-@pytest.mark.parametrize("lost", [[], NODES])
-def test_a_lost_state_leaves_no_aaaa_record_of_this_stack_behind(
-    prod: FakeProduction, lost: list[str]
-) -> None:
-    prod.lose(*lost)
-    before = prod.snapshot()["records"]
-    prod.clouds.add_record(HOST, "2001:db8::1", "honeydue-1, made by Pulumi stack prod")
-    prod.clouds.add_record("other", "2001:db8::2", "honeydue-1, made by Pulumi stack other")
-    prod.pulumi.resources = []
-    assert prod.ops(UNATTENDED) == 0
-    assert prod.snapshot()["records"][:-1] == before
-
-
 def test_a_dry_run_reports_every_obstacle(prod: FakeProduction) -> None:
     del prod.network.apps[K3S_SITE], prod.network.apps[REGISTRY]
     inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
