@@ -32,7 +32,7 @@ with fast_imports():
     from honeydue.kubernetes.access import Access
     from honeydue.kubernetes.coredns import CoreDns
     from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
-    from honeydue.moving import standby
+    from honeydue.moving import move_state
     from honeydue.release.run.inputs import Request, read_inputs
     from honeydue.release.run.run import ReleaseRun
     from honeydue.release.verification.smoke_test import public_urls
@@ -52,8 +52,8 @@ protect = settings.protect
 server_plan = plan_servers(cluster, previous, plan.operation)
 require_usable_cluster(cluster, server_plan)
 zone_plan = plan_zone(previous, plan.operation)
-on_standby = standby.read(settings, previous, from_history=plan.is_rollback)
-release = ReleaseRun(inputs, on_standby.hosts, on_standby.expected)
+move = move_state.read(settings, previous, from_history=plan.is_rollback)
+release = ReleaseRun(inputs, move.hosts, move.expected)
 
 # No resource changes until this run has a pending revision in the release history.
 started = release.start()
@@ -93,7 +93,7 @@ edge_args = EdgeArgs(
     cluster=cluster.name,
     operator_cidrs=settings.operator.api_cidrs,
     shared=bool(settings.move),
-    parked=on_standby.hosts,
+    parked=move.hosts,
 )
 edge = Edge("edge", edge_args, options)
 
@@ -135,7 +135,7 @@ application_args = ApplicationArgs(
     cloudflare_cidrs=cloudflare_cidrs,
     previous_ports=ports_in(previous),
     waits_for_traefik=not plan.is_rollback,
-    stopped=on_standby.stopped,
+    stopped=move.stopped,
 )
 application = Application("honeydue", application_args, in_cluster)
 
@@ -146,7 +146,7 @@ edge.route_traffic(addresses, nodes.servers, after=application.serving, down=dea
 # The heartbeat, which alerts the operator.
 people = {user.name: access.kubeconfig(user) for user in kubeconfigs.users}
 heartbeat_args = HeartbeatArgs(
-    settings=settings, kubeconfigs=people, parked=on_standby.hosts, after=[application, edge]
+    settings=settings, kubeconfigs=people, parked=move.hosts, after=[application, edge]
 )
 Heartbeat("heartbeat", heartbeat_args, in_cluster)
 

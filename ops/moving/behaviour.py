@@ -144,16 +144,16 @@ def _difference(url: str, old: Reply, new: Reply) -> Difference | None:
 def failed_requests(settings: Settings, hosts: Sequence[str], token: str) -> list[Difference]:
     """Send the required requests of these hosts to the new cluster. Return those that do not pass.
 
-    Call this inside `standby_fetcher`, with the same token.
+    Call this inside `parked_fetcher`, with the same token.
     """
     checks, public = [], {}
     for check in smoke_test.checks(settings.services, hosts, settings.login_header):
         if check.is_required:
             url = check.url.removeprefix("https://")
             host, _, path = url.partition("/")
-            standby = f"https://{parked('new', host, settings.dns.zone)}/{path}"
-            public[standby] = url
-            checks.append(replace(check, url=standby, mark=token))
+            parked_url = f"https://{parked('new', host, settings.dns.zone)}/{path}"
+            public[parked_url] = url
+            checks.append(replace(check, url=parked_url, mark=token))
     failed = []
     for result in smoke_test.run(checks, no_report):
         if result.blocked or not result.connected:
@@ -170,7 +170,7 @@ def public_reply(url: str) -> Reply:
 
 
 @contextmanager
-def standby_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterator[Fetch]:
+def parked_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterator[Fetch]:
     """Yield a function that requests a URL from the new cluster before DNS points to it.
 
     The requests go through Cloudflare to host names such as `standby-api.example.com`. Their
@@ -187,17 +187,17 @@ def standby_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterato
         host, path = _host(url), url.removeprefix(_host(url))
         if not any(rule.host == host and path.startswith(rule.path) for rule in rules):
             return Reply(404, ["x-content-type-options"])  # Traefik's own page
-        standby, responses = parked("new", host, zone) + path, []
+        parked_url, responses = parked("new", host, zone) + path, []
 
         def is_unmarked() -> list[str]:
-            responses.append(response := _get(standby, token))
+            responses.append(response := _get(parked_url, token))
             is_final = response and (
                 _MARK in response.headers or _reply(response).status == _BLOCKED
             )
             return [] if is_final else [str(_reply(response).status or "nothing")]
 
         if errors := wait_until(is_unmarked, urls.TIMEOUT_SECONDS):
-            what = f"cannot reach the new cluster: https://{standby} returns {errors[0]}"
+            what = f"cannot reach the new cluster: https://{parked_url} returns {errors[0]}"
             raise OpsError(what, f"{suggest.pulumi('up')}; then: {suggest.ops('status')}")
         return _reply(responses[-1])
 

@@ -12,7 +12,7 @@ from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
-from honeydue.moving import standby
+from honeydue.moving import move_state
 from honeydue.moving.records import has_old_records, serving_cluster
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
@@ -22,11 +22,11 @@ from ops.pulumi.stack import Stack
 def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator[Fact | Finding]:
     if not (move := progress.of(stack)):
         return
-    written = standby.progress(cluster) if cluster else {}
+    written = move_state.progress(cluster) if cluster else {}
     users, worker = written.get("users", move.users), written.get("worker", move.worker)
     yield Fact("move", f"users: {users} cluster, worker: {worker}")
     try:
-        standby.check_progress(move, written)
+        move_state.check_progress(move, written)
     except OpsError as error:
         cause = (
             "this setting differs from what the last `ops move` recorded in the cluster, so "
@@ -43,7 +43,7 @@ def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator
             "unfinished",
             "",
             cause,
-            progress.unfinished(stack) or standby.command(users),
+            progress.unfinished(stack) or move_state.command(users),
         )
     elif cluster:
         old, new = (
@@ -99,7 +99,7 @@ def with_advice(
     advised = []
     for finding in findings:
         if failing.get(finding.about) == "old":
-            fix = f"repair the old cluster, which serves this URL, or: {standby.command('new')}"
+            fix = f"repair the old cluster, which serves this URL, or: {move_state.command('new')}"
             advised.append(replace(finding, kind=Kind.OTHER, fix=fix))
         else:
             advised.append(finding)
@@ -109,7 +109,7 @@ def with_advice(
         records, zone = _records(stack), stack.settings.zone
         if not records or any(has_old_records(host, records, zone) for host in moved):
             cause = "the old cluster can serve them while you repair this one"
-            fix = standby.command("old")
+            fix = move_state.command("old")
             advised.append(Finding("the new cluster", "users are affected", "", cause, fix))
     return advised
 
@@ -126,7 +126,7 @@ def _records(stack: Stack) -> Sequence[Record]:
 
 
 def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
-    fix = standby.command(serving.name)
+    fix = move_state.command(serving.name)
     if idle.identity:
         for service in sorted(idle.working()):
             cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"

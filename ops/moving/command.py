@@ -367,7 +367,7 @@ class Mover:
         token = secrets.token_hex(16)
         with (
             phase("testing the new cluster"),
-            behaviour.standby_fetcher(self._new.cluster, settings, token) as fetch,
+            behaviour.parked_fetcher(self._new.cluster, settings, token) as fetch,
         ):
             found = behaviour.compare(replies, fetch, self._accepted, seconds=3)
             failed = behaviour.failed_requests(settings, hosts, token)

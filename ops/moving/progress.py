@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from honeydue.clients.kubernetes.client import APPLY, Kubernetes
 from honeydue.config.models.settings import Move
-from honeydue.moving import standby
+from honeydue.moving import move_state
 from ops.moving.json_cluster import Cluster, path
 from ops.pulumi.stack import Stack
 
@@ -29,7 +29,7 @@ def of(stack: Stack) -> Move | None:
 def unfinished(stack: Stack) -> str:
     """Return the command line that resumes an unfinished `ops move`, or else ""."""
     move = of(stack)
-    return standby.command(move.users) if move and move.users != move.worker else ""
+    return move_state.command(move.users) if move and move.users != move.worker else ""
 
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
@@ -41,12 +41,18 @@ def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replie
     """
     stack.settings.set(MOVE, {**stack.settings.written()[MOVE], "users": users, "worker": worker})
     if cluster:
-        manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}
+        manifest = {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": move_state.PROGRESS},
+        }
         data = {"users": users, "worker": worker, "replies": replies}
-        api_path = f"{path('ConfigMap', standby.PROGRESS)}?fieldManager=move&force=true"
+        api_path = f"{path('ConfigMap', move_state.PROGRESS)}?fieldManager=move&force=true"
         cluster.request(APPLY, api_path, {**manifest, "data": data})
 
 
-def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:
+def scaling(stack: Stack, cluster: Kubernetes) -> move_state.Scaling:
     move = of(stack)
-    return standby.Scaling(move, stack.settings.services, standby.progress(cluster) if move else {})
+    return move_state.Scaling(
+        move, stack.settings.services, move_state.progress(cluster) if move else {}
+    )

@@ -12,7 +12,7 @@ from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import pre_deploy_jobs
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.moving import standby
+from honeydue.moving import move_state
 from ops.moving import routes
 from ops.moving.application import OldApplication
 from ops.moving.coverage import CoverageReport, as_text
@@ -111,7 +111,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
     )
     services = settings.services
     workers = (
-        [service.name for service in standby.workers(settings.move, services)]
+        [service.name for service in move_state.workers(settings.move, services)]
         if settings.move
         else []
     )

@@ -13,7 +13,7 @@ from honeydue.config.models.services import REDIS, Service, Services
 from honeydue.config.models.settings import Move
 from honeydue.errors import OpsError
 from honeydue.local.waiting import wait_until
-from honeydue.moving import records, standby
+from honeydue.moving import move_state, records
 from ops.moving.application import OldApplication
 from ops.moving.json_cluster import Cluster, dig, is_true, name_of, path
 from ops.moving.pods import old_cluster, pods_of
@@ -37,7 +37,7 @@ class ClusterSide:
         """
         self.workers = {
             names[service.name]: service
-            for service in standby.workers(move, declared)
+            for service in move_state.workers(move, declared)
             if service.name in names
         }
         self.namespace = NAMESPACE
@@ -181,7 +181,7 @@ class NewSide(ClusterSide):
         with self._collecting_problems():
             self.cluster = Cluster(stack.connect())
             self._identify()
-            self.progress = standby.progress(self.cluster.client)
+            self.progress = move_state.progress(self.cluster.client)
             if services.has_redis(declared):
                 self.redis = RedisServer.behind(self.cluster, NAMESPACE, REDIS)
 

@@ -14,7 +14,7 @@ from tests.support import sample
 from tests.support.hetzner_cloud import Running
 from tests.support.program import rerun, run
 from tests.support.recording import Recording
-from tests.support.sample import EVERYTHING, STANDBY
+from tests.support.sample import BEFORE_THE_MOVE, EVERYTHING
 
 pytestmark = [pytest.mark.gate, pytest.mark.usefixtures("vendors")]
 
@@ -59,9 +59,9 @@ def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
 def test_during_a_move_a_run_that_switches_no_traffic_needs_no_cloudflare(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = rerun(monkeypatch, STANDBY)
+    before = rerun(monkeypatch, BEFORE_THE_MOVE)
     make_unavailable(hetzner, cloudflare)
-    assert inputs(rerun(monkeypatch, STANDBY, state=before)) == inputs(before)
+    assert inputs(rerun(monkeypatch, BEFORE_THE_MOVE, state=before)) == inputs(before)
 
 
 def test_no_server_is_created_while_hetzner_cannot_list_servers(
@@ -80,7 +80,7 @@ def test_a_rollback_calls_no_vendor_api(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
     requests: list[object] = []
-    states = [run(change) for change in (EVERYTHING, STANDBY)]
+    states = [run(change) for change in (EVERYTHING, BEFORE_THE_MOVE)]
     for app in (hetzner.cloud.app, cloudflare.app):
         monkeypatch.setattr(app, "respond", requests.append)
     rollback = Restore(action="rollback", revision=1)

@@ -194,7 +194,7 @@ EVERYTHING = both(
     ),
 )
 
-STANDBY = config(
+BEFORE_THE_MOVE = config(
     "move",
     {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "workers": {"worker": "worker"}},
 )

@@ -7,7 +7,7 @@ import pytest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.cloudflare.fetch_ranges import MAX_RANGES, PINNED, UnusableRangesError, checked
 from tests.support.program import run
-from tests.support.sample import STANDBY
+from tests.support.sample import BEFORE_THE_MOVE
 
 
 def test_every_host_has_one_proxied_record_for_every_node() -> None:
@@ -21,13 +21,13 @@ def test_every_host_has_one_proxied_record_for_every_node() -> None:
     }
 
 
-def test_standby_does_not_affect_users_of_the_old_cluster(
+def test_the_new_cluster_does_not_affect_users_of_the_old_cluster(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The old cluster's worker still sends reminders, so a second worker would duplicate them."""
     hosts = {"api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com"}
     monkeypatch.setattr(Cloudflare, "records", lambda _: [])
-    recording = run(STANDBY)
+    recording = run(BEFORE_THE_MOVE)
     records = {record.inputs["name"] for record in recording.all("DnsRecord")}
     assert len(records) == 3
     assert not records & hosts

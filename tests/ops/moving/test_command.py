@@ -14,7 +14,7 @@ import pytest
 from honeydue.config import changes
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
-from honeydue.moving import standby
+from honeydue.moving import move_state
 from honeydue.release.verification import streak
 from ops.moving import command, progress
 from ops.release.apply import Outcome
@@ -401,7 +401,7 @@ def require_finished(clusters: TwoClusters, side: str) -> None:
     move = progress.of(clusters.stack)
     assert move
     assert move.users == move.worker == side
-    standby.check_progress(move, standby.progress(clusters.stack.connect()))
+    move_state.check_progress(move, move_state.progress(clusters.stack.connect()))
 
 
 @pytest.mark.gate
@@ -412,7 +412,7 @@ def test_a_move_that_is_killed_at_any_step_is_resumed(clusters: TwoClusters) -> 
     while clusters.kill_a_move(after_steps=steps, back=back):
         target = "old" if back else "new"
         if clusters.serving != clusters.working:
-            assert standby.command(target) in [finding.fix for finding in clusters.findings()]
+            assert move_state.command(target) in [finding.fix for finding in clusters.findings()]
         clusters.move(back=back)
         require_finished(clusters, target)
         steps, back = steps + 1, not back

@@ -147,7 +147,7 @@ def test_no_image_is_deleted_until_enough_releases_have_succeeded(repository: Pa
 
 
 def test_no_image_is_deleted_while_an_old_cluster_may_run_it(repository: Path) -> None:
-    prune_images(FakeApi(), sample.settings(sample.STANDBY), history_of(KEPT))
+    prune_images(FakeApi(), sample.settings(sample.BEFORE_THE_MOVE), history_of(KEPT))
     assert tags(repository) == {OLD}
 
 

@@ -12,7 +12,7 @@ from honeydue.release.drift.detection import Expected, unmodified
 
 
 @dataclass(frozen=True)
-class Standby:
+class MoveState:
     hosts: Mapping[str, str] = field(default_factory=dict)
     """Maps each hostname that the old cluster still serves to a temporary DNS name.
 
@@ -23,8 +23,8 @@ class Standby:
     expected: Expected = unmodified
 
 
-def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:  # noqa: ARG001
-    """Return an empty Standby: no hostname or service awaits migration from an old cluster.
+def read(settings: Settings, previous: State, *, from_history: bool) -> MoveState:  # noqa: ARG001
+    """Return an empty MoveState: no hostname or service awaits migration from an old cluster.
 
     This is the fallback for when the optional migration package, honeydue/moving, has been deleted
     (docs/moving-in.md). Raises OpsError if the settings still describe a migration.
@@ -32,4 +32,4 @@ def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
     if settings.move:
         what = "honeydue:move is set, but the package that implements it, honeydue/moving, is gone"
         raise OpsError(what, "restore that package, or finish the move: docs/moving-in.md")
-    return Standby()
+    return MoveState()

@@ -22,7 +22,7 @@ from honeydue.config.models.services import Service, Services
 from honeydue.config.models.settings import Move, Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.moving.records import parked, serving_cluster, side_of
-from honeydue.release.run.standby import Standby
+from honeydue.release.run.move_state import MoveState
 
 PROGRESS: Final = "move"
 """The name of the ConfigMap in which `ops move` records how far the cluster migration has come."""
@@ -59,7 +59,7 @@ class Scaling:
         return {**manifest, "spec": {**manifest["spec"], field: value}}
 
 
-def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
+def read(settings: Settings, previous: State, *, from_history: bool) -> MoveState:
     """Return the hostnames and background workers that the old cluster still handles.
 
     Call this before declaring any resource. Raises OpsError if this Pulumi run would switch traffic
@@ -73,7 +73,7 @@ def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
     names = {host: parked("new", host, zone) for host in hosts}
     waiting = [host for host in hosts if names[host] in in_state]
     if not (move or waiting) or not hosts:
-        return Standby()
+        return MoveState()
     records = None if from_history else _records(settings)
     if records is not None:
         check_traffic(move, serving_cluster(hosts[0], records, zone))
@@ -88,7 +88,7 @@ def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
         move = move.model_copy(update={key: written[key] for key in ("users", "worker")})
     check_progress(move, written)
     if not move:
-        return Standby()
+        return MoveState()
     if move.users == "old":
         waiting = hosts
     elif waiting and records is not None:
@@ -96,7 +96,7 @@ def read(settings: Settings, previous: State, *, from_history: bool) -> Standby:
             f"the old cluster will serve {', '.join(waiting)} until the next `ops move`"
         )
     stopped = [] if move.worker == "new" else workers(move, settings.services)
-    return Standby(
+    return MoveState(
         {host: names[host] for host in waiting},
         [service.name for service in stopped],
         Scaling(move, settings.services, written).expected,

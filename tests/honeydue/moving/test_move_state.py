@@ -8,7 +8,7 @@ from cloudflare.types.dns.record_response import ARecord
 from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
 from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError
-from honeydue.moving import standby
+from honeydue.moving import move_state
 from tests.support import sample
 from tests.support.program import rerun
 from tests.support.recording import Recording
@@ -46,11 +46,11 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
 ) -> None:
     root = {"type": "pulumi:pulumi:Stack", "outputs": {"adminKubeconfig": "any"}}
     settings = sample.settings(move("new", "none"))
-    monkeypatch.setattr(standby, "shared_client", str)
-    monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
+    monkeypatch.setattr(move_state, "shared_client", str)
+    monkeypatch.setattr(move_state, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
-        standby.read(settings, State([root]), from_history=False)
-    assert standby.read(settings, State([root]), from_history=True).stopped == []
+        move_state.read(settings, State([root]), from_history=False)
+    assert move_state.read(settings, State([root]), from_history=True).stopped == []
 
 
 def test_removing_the_setting_early_does_not_switch_traffic(
