@@ -107,7 +107,7 @@ def env() -> None:
 
 @app.command("old")
 def old_command() -> None:
-    """Simulate a hand-built cluster, to practise migrating from it.
+    """Simulate a hand-built cluster, to practise the move from it.
 
     See docs/moving-in.md.
     """

@@ -75,7 +75,7 @@ class HeartbeatArgs:
     kubeconfigs: Mapping[str, pulumi.Output[str]]
     """Each person's kubeconfig. The monitoring pod gets only the certificates' expiry dates."""
     parked: Collection[str]
-    """The hostnames not to monitor, because the cluster being migrated from still serves them."""
+    """The hostnames not to monitor, because the old cluster still serves them during a move."""
     after: list[pulumi.Resource]
     """The monitored resources. They are created first, so that they are not reported as missing."""
 

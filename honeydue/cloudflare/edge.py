@@ -29,9 +29,9 @@ class EdgeArgs:
     cluster: str
     operator_cidrs: Sequence[OperatorNetwork]
     shared: bool
-    """True if the cluster being migrated from also uses the zone (docs/moving-in.md)."""
+    """True if the old cluster of a move also uses the zone (docs/moving-in.md)."""
     parked: Mapping[str, str]
-    """During a migration, maps each hostname that the old cluster serves to a temporary DNS name.
+    """During a move, maps each hostname that the old cluster serves to a temporary DNS name.
 
     This cluster's records use the temporary name until `ops move` switches the traffic.
     """

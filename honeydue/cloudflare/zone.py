@@ -24,7 +24,7 @@ class ZoneArgs:
     hosts: Sequence[str]
     token: str = field(repr=False)
     shared: bool
-    """True during a migration from an old cluster that uses the same Cloudflare zone.
+    """True during a move from an old cluster that uses the same Cloudflare zone.
 
     Only essential zone settings are then applied, because they affect the old cluster too.
     """

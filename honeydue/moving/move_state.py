@@ -25,7 +25,7 @@ from honeydue.moving.records import parked, serving_cluster, side_of
 from honeydue.release.run.move_state import MoveState
 
 PROGRESS: Final = "move"
-"""The name of the ConfigMap in which `ops move` records how far the cluster migration has come."""
+"""The name of the ConfigMap in which `ops move` records how far the move has come."""
 
 
 class Scaling:
@@ -115,7 +115,7 @@ def workers(move: Move, services: Services) -> list[Service]:
 
 
 def progress(cluster: Kubernetes) -> Mapping[str, Any]:
-    """Return the progress of the cluster migration, which `ops move` records in a ConfigMap.
+    """Return the progress of the move, which `ops move` records in a ConfigMap.
 
     The result is empty if the ConfigMap does not exist or the cluster is unreachable.
     """
@@ -141,7 +141,7 @@ def check_traffic(move: Move | None, actual: str | None) -> None:
 
 
 def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
-    """Raise OpsError if the stack config has an outdated view of a migration between clusters.
+    """Raise OpsError if the stack config has an outdated view of the move.
 
     `move` comes from the config, and `written` is what `ops move` last recorded in a ConfigMap.
     They must agree on which cluster serves the traffic, and on which runs the background workers.

@@ -1,4 +1,4 @@
-"""Hooks that commands call while migrating from a manually built cluster (the old cluster).
+"""Hooks that commands call during a move from a manually built cluster (the old cluster).
 
 The default hooks here assume that there is no old cluster. If the ops/moving package exists, cli.py
 replaces `current` with that package's implementation.
@@ -57,7 +57,7 @@ class OldCluster:
     def check(
         self, stack: Stack, cluster: Cluster | None, services: Services
     ) -> Iterable[Fact | Finding]:
-        """Return what `ops status` should report about the migration from the old cluster."""
+        """Return what `ops status` should report about the move from the old cluster."""
         return ()
 
     def with_clusters(self, stack: Stack, results: Sequence[UrlResult]) -> Sequence[UrlResult]:

@@ -1,4 +1,4 @@
-"""The checks that `ops status` runs during a migration from an old cluster to this stack."""
+"""The checks that `ops status` runs during a move from an old cluster to this stack."""
 
 from __future__ import annotations
 

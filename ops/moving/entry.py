@@ -49,5 +49,5 @@ class _OldCluster(old_cluster.OldCluster):
 
 
 def install() -> None:
-    """Make `ops init`, `repair` and `status` aware of the cluster being migrated from."""
+    """Make `ops init`, `repair` and `status` aware of the old cluster."""
     old_cluster.current = _OldCluster()

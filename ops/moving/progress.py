@@ -33,7 +33,7 @@ def unfinished(stack: Stack) -> str:
 
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
-    """Save the progress of the migration from the old cluster to the new one.
+    """Save the progress of the move from the old cluster to the new one.
 
     `users` is the cluster that serves the traffic, and `worker` the one that runs background tasks.
     Both are written to the stack file. If the new `cluster` is given, they are also stored in a

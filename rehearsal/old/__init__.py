@@ -1,6 +1,6 @@
 """Simulates the "old" cluster: a manually installed production that Pulumi does not manage.
 
-Operators use it to practise migrating to a Pulumi-managed cluster (docs/moving-in.md).
+Operators use it to practise the move to a Pulumi-managed cluster (docs/moving-in.md).
 
 It has one node with a real API server and a real Traefik that serves only HTTP. Once it exists, the
 sample application runs as real processes in both clusters (processes.py).
@@ -110,7 +110,7 @@ class OldProduction:
         """Deploy the old, manually installed cluster's workloads and wait until they respond.
 
         Also schedule a reminder in the sample application, due in 24 hours, so that there is
-        pending work to migrate.
+        pending work to move.
         """
         while not self._apply_manifests():
             time.sleep(1)

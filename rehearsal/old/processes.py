@@ -1,4 +1,4 @@
-"""Runs the sample application's containers as local processes, to rehearse a cluster migration.
+"""Runs the sample application's containers as local processes, to rehearse the move.
 
 Both the old, manually installed cluster and the new, Pulumi-managed cluster use these processes.
 """

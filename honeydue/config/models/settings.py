@@ -34,7 +34,7 @@ Header = Annotated[
 
 
 class Move(Section):
-    """The progress of a migration from an old cluster to this one (docs/moving-in.md).
+    """The progress of a move from an old cluster to this one (docs/moving-in.md).
 
     `ops move` records each switch of user traffic or background workers here, then performs it.
     """
@@ -72,7 +72,7 @@ class Settings(Section):
     """The header with which `smokeTest` paths log in, such as `Authorization: Token 123abc`. Use an
     account without privileges. A rollback keeps it, and a change restarts no service."""
     move: Move | None = None
-    """State of the move, the migration from an existing cluster. `ops init` and `ops move` maintain
+    """State of the move from an existing cluster. `ops init` and `ops move` maintain
     it for as long as the old cluster exists."""
     inherited: SecretStr = SecretStr("")
     """Fingerprints of the variables that `ops init` imported from the old cluster. Those values are

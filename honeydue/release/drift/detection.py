@@ -59,7 +59,7 @@ _REJECTED: Final = (400, 403, 409, 422)
 Expected = Callable[[Manifest, Manifest], Manifest]
 """A function of (declared manifest, live object) that returns the manifest to compare against.
 
-It normally returns the declared manifest. While `ops move` migrates from an old cluster, it allows
+It normally returns the declared manifest. During a move from an old cluster, it allows
 for the workers that the command has started or stopped.
 """
 

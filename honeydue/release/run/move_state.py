@@ -1,4 +1,4 @@
-"""The hosts and services that stay on an old cluster while `ops move` migrates to this one."""
+"""The hosts and services that stay on an old cluster until `ops move` switches to this one."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ class MoveState:
 
 
 def read(settings: Settings, previous: State, *, from_history: bool) -> MoveState:  # noqa: ARG001
-    """Return an empty MoveState: no hostname or service awaits migration from an old cluster.
+    """Return an empty MoveState: no hostname or service remains on an old cluster.
 
-    This is the fallback for when the optional migration package, honeydue/moving, has been deleted
-    (docs/moving-in.md). Raises OpsError if the settings still describe a migration.
+    This is the fallback for when the optional package honeydue/moving has been deleted
+    (docs/moving-in.md). Raises OpsError if the settings still describe a move.
     """
     if settings.move:
         what = "honeydue:move is set, but the package that implements it, honeydue/moving, is gone"

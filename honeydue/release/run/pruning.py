@@ -90,7 +90,7 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
     """
     reader = read_only_credentials(settings)
     # Images that the history does not list may still be needed elsewhere. Keep them until the
-    # history reaches its retention limit, and during a migration from an old cluster.
+    # history reaches its retention limit, and during a move from an old cluster.
     if not reader or not settings.registry or settings.move or not history.is_full:
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())

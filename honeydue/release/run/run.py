@@ -62,7 +62,7 @@ from honeydue.release.verification.observation import Verification
 class ReleaseRun:
     """Coordinates the release steps of one Pulumi run. Create it before declaring any resource.
 
-    Two arguments matter only during a migration from an old cluster. `parked` lists the hostnames
+    Two arguments matter only during a move from an old cluster. `parked` lists the hostnames
     that the old cluster still serves, which the smoke test skips. `expected` adjusts each manifest
     before it is checked for drift.
     """
