@@ -17,7 +17,7 @@ from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import next_steps
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
@@ -80,7 +80,7 @@ def deploy(
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
         _require_a_rollback_target(stack.history(), no_rollback=no_rollback)
-    live = Live.of(stack)
+    observed = Observed.of(stack)
     flags: dict[str, str | bool] = {
         "service": service,
         "settings_only": settings_only,
@@ -96,15 +96,15 @@ def deploy(
     with stack.draft() as draft:
         draft.settings.write(commits)
         last_deploy = LastDeploy(draft)
-        reason = "this is a dry run" if dry_run else last_deploy.reason_to_preview(live)
+        reason = "this is a dry run" if dry_run else last_deploy.reason_to_preview(observed)
         if reason:
             say(f"  {'preview':<11}needed, because {reason}")
-            steps = show_preview(draft, live.request(operation))
-            plan = live.plan(draft, operation)
+            steps = show_preview(draft, observed.request(operation))
+            plan = observed.plan(draft, operation)
         else:
             say(f"  {'preview':<11}skipped, because only the application's code has changed")
             steps = []
-            plan = live.plan(draft, operation)
+            plan = observed.plan(draft, operation)
             show_summary(draft, plan)
         found = [*dangers(plan), *losses(steps)]
         require_consent(draft, plan, found, command, allowed=allow_danger or dry_run)
@@ -112,9 +112,11 @@ def deploy(
             return apply.decline(dry_run=dry_run)
         require_vendors(draft, [step.type for step in steps])
 
-        with apply.locked(stack, title, live) as live:
+        with apply.locked(stack, title, observed) as observed:
             write_file = partial(_write_settings, stack, commits)
-            outcome = _release(draft, live, operation, title, write_file, no_rollback=no_rollback)
+            outcome = _release(
+                draft, observed, operation, title, write_file, no_rollback=no_rollback
+            )
             if outcome == Outcome.DONE:
                 last_deploy.record()
             return outcome
@@ -131,7 +133,7 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
 
 def _release(
     draft: Stack,
-    live: Live,
+    observed: Observed,
     operation: Operation,
     title: str,
     write_file: Callable[[], None],
@@ -145,15 +147,15 @@ def _release(
     clock = Clock()
     try:
         if pending_types(draft.backend.state()):
-            complete_state(draft, live.request(operation))
-        with apply.once_live(draft, write_file):
-            apply.run_up(draft, live.request(operation), title, clock)
+            complete_state(draft, observed.request(operation))
+        with apply.once_deployed(draft, write_file):
+            apply.run_up(draft, observed.request(operation), title, clock)
     except UpdateError as error:
-        if no_rollback or len(draft.history().unfinished) <= len(live.history.unfinished):
+        if no_rollback or len(draft.history().unfinished) <= len(observed.history.unfinished):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)
-    return apply.conclude(draft, live.history, clock, Outcome.DONE)
+    return apply.conclude(draft, observed.history, clock, Outcome.DONE)
 
 
 def _write_settings(stack: Stack, commits: Change) -> None:
@@ -167,20 +169,20 @@ def _roll_back(stack: Stack, clock: Clock, *, no_verify: bool) -> Outcome:
 
     Raises OpsError if the rollback fails, or needs a decision by the operator.
     """
-    live = Live.of(stack)
-    operation = intended(live.history, "auto-rollback")
-    tracks = next_steps(live.situation_with(stack, Survey(), []))
+    observed = Observed.of(stack)
+    operation = intended(observed.history, "auto-rollback")
+    tracks = next_steps(observed.situation_with(stack, Survey(), []))
     if any(track.advice.is_decision for track in tracks) or not operation:
         raise OpsError("the deploy failed, and was not rolled back, because that needs a decision")
-    plan = live.plan(stack, operation.model_copy(update={"no_verify": no_verify}))
+    plan = observed.plan(stack, operation.model_copy(update={"no_verify": no_verify}))
     clock.say_once(f"rolling back to {plan.target}")
     for label, text in summarize(plan):
         if label is Label.MIGRATION:
             clock.say_once(text)
     clock.allow_repeats()
     try:
-        run_restore(stack, live, plan, clock)
+        run_restore(stack, observed, plan, clock)
     except OpsError as again:
         raise OpsError(f"the rollback failed too: {again.what}", again.fix) from None
     outcome = Outcome.ROLLED_BACK if stack.changes else Outcome.UNCHANGED
-    return apply.conclude(stack, live.history, clock, outcome)
+    return apply.conclude(stack, observed.history, clock, outcome)

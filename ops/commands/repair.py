@@ -13,10 +13,10 @@ from honeydue.release.planning.next_steps import render_tracks
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
 from ops.cluster import old_cluster
-from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
+from ops.cluster.observed import Observed
 from ops.options import AllowDanger, BreakLock, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
@@ -47,28 +47,33 @@ def repair(
     break_locks(stack, force=break_lock)
     stack.clear_cache()
     with acquire_lock_if_possible(stack, "repair"):
-        live = Live.of(stack)
-        if not (operation := intended(live.history, "repair")):
-            complete_state(stack, live.request(Deploy()))
+        observed = Observed.of(stack)
+        if not (operation := intended(observed.history, "repair")):
+            complete_state(stack, observed.request(Deploy()))
             up = suggest.pulumi("up")
             say(f"The Pulumi state is repaired. To resume the first deploy: {up}")
             return Outcome.DONE
-        plan = live.plan(stack, with_skips(operation))
-        outcome = _restore(stack, live, plan, yes=yes, allow_danger=allow_danger)
+        plan = observed.plan(stack, with_skips(operation))
+        outcome = _restore(stack, observed, plan, yes=yes, allow_danger=allow_danger)
     if fix := old_cluster.current.unfinished_move(stack):
         raise OpsError("an earlier `ops move` is unfinished", fix)
     return outcome
 
 
-def _restore(stack: Stack, live: Live, plan: Plan, *, yes: bool, allow_danger: bool) -> Outcome:
-    request = live.request(plan.operation)
+def _restore(
+    stack: Stack, observed: Observed, plan: Plan, *, yes: bool, allow_danger: bool
+) -> Outcome:
+    request = observed.request(plan.operation)
     complete_state(stack, request)
     say(f"restore {plan.target}, on the stack {stack.name}", "bold")
     found = [*dangers(plan), *losses(show_preview(stack, request))]
     require_consent(stack, plan, found, suggest.ops("repair"), allowed=allow_danger)
     if not confirmed("Apply these changes?", yes=yes):
         return apply.decline(dry_run=False)
-    live, clock = live.read_again(stack), Clock()
-    with advising(stack), apply.once_live(stack, lambda: finish_rollback(stack, live.history)):
-        run_restore(stack, live, plan, clock)
-    return apply.conclude(stack, live.history, clock, Outcome.DONE)
+    observed, clock = observed.read_again(stack), Clock()
+    with (
+        advising(stack),
+        apply.once_deployed(stack, lambda: finish_rollback(stack, observed.history)),
+    ):
+        run_restore(stack, observed, plan, clock)
+    return apply.conclude(stack, observed.history, clock, Outcome.DONE)

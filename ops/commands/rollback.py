@@ -18,7 +18,7 @@ from honeydue.release.planning.next_steps import code_only_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import choose_rollback
 from honeydue.release.planning.summary import render, summarize
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
@@ -54,23 +54,23 @@ def rollback(
     """Roll back to an earlier release, with its images and its settings."""
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
-    live = Live.of(stack)
-    operation = choose_rollback(live.history, release, code_only=code_only)
-    plan = live.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))
+    observed = Observed.of(stack)
+    operation = choose_rollback(observed.history, release, code_only=code_only)
+    plan = observed.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))
 
     title = _show_plan(stack, plan, operation.revision)
-    require_images(stack, live, plan)
+    require_images(stack, observed, plan)
     command = suggest.ops("rollback", release, code_only=code_only, no_verify=no_verify)
     require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)
     _require_cloudflare_for_hosts(plan)
     if dry_run or not confirmed(f"{title}?", yes=yes):
         return apply.decline(dry_run=dry_run)
 
-    with apply.locked(stack, f"rollback {operation.revision}", live) as live:
+    with apply.locked(stack, f"rollback {operation.revision}", observed) as observed:
         clock = Clock()
-        with apply.once_live(stack, lambda: write_rollback(stack)):
-            run_restore(stack, live, plan, clock)
-        return apply.conclude(stack, live.history, clock, Outcome.DONE)
+        with apply.once_deployed(stack, lambda: write_rollback(stack)):
+            run_restore(stack, observed, plan, clock)
+        return apply.conclude(stack, observed.history, clock, Outcome.DONE)
 
 
 def _show_plan(stack: Stack, plan: Plan, number: int) -> str:

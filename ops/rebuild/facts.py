@@ -20,7 +20,7 @@ from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
 from honeydue.release.verification import smoke_test
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.pulumi.stack import Stack
 from ops.rebuild import images
@@ -92,13 +92,13 @@ class Facts:
 
 def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     """Collect the facts. Raises OpsError if the settings are invalid."""
-    live = Live.after_survey(stack, survey)
-    restore = None if options.from_file else intended(live.history, "rebuild")
+    observed = Observed.after_survey(stack, survey)
+    restore = None if options.from_file else intended(observed.history, "rebuild")
     operation = with_skips(restore or Deploy(action="rebuild", command=options.command()))
     with stack.draft() as draft:
         if restore:  # The file's digests may belong to another build of the same commit.
             draft.settings.write({IMAGES: None})
-        release = live.plan(draft, operation)
+        release = observed.plan(draft, operation)
 
     vendors = query_vendors(stack, release, options)
     is_serving = False
@@ -110,7 +110,7 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
         survey=survey,
         vendors=vendors,
         release=_with_images(release, vendors.images),
-        situation=live.situation(stack),
+        situation=observed.situation(stack),
         backend=stack.backend.url(),
         has_cluster_in_state=bool(stack.outputs()),
         servers_in_state=[item["inputs"]["name"] for item in resources if item["type"] == SERVER],

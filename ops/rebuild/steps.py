@@ -42,7 +42,7 @@ from ops.rebuild.facts import Account
 from ops.rebuild.options import Options
 from ops.rebuild.scope import Scope
 from ops.release.advice import advising
-from ops.release.apply import once_live, progress_in
+from ops.release.apply import once_deployed, progress_in
 from ops.release.restore import finish_rollback
 from ops.terminal import Clock, paint, say, url_table, waiting
 from ops.vendors import dns, firewall
@@ -345,7 +345,7 @@ class Update(Step):
             context.clock.say_once("reinstalling servers")
         try:
             with (
-                once_live(stack, lambda: finish_rollback(stack, context.history)),
+                once_deployed(stack, lambda: finish_rollback(stack, context.history)),
                 waiting("Running `pulumi up`") as report,
             ):
                 engine.up(context.request, message="rebuild", on_event=show, quiet=True)

@@ -24,7 +24,7 @@ from honeydue.release.planning.next_steps import (
 )
 from honeydue.release.planning.plan import Plan
 from ops.cluster import survey
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 from ops.vendors.images import lost_digests
@@ -41,15 +41,15 @@ def require_consent(
         say(f"DANGER: {danger.text}", "red")
     if found and not allowed:
         what = "nothing was changed: the changes marked DANGER need your approval"
-        situation = Live(plan.history).situation(stack)
+        situation = Observed(plan.history).situation(stack)
         raise OpsError(what, ways_to_proceed(situation, plan, found, command))
 
 
-def require_images(stack: Stack, live: Live, rollback: Plan) -> None:
+def require_images(stack: Stack, observed: Observed, rollback: Plan) -> None:
     """Raise OpsError if the registry has lost an image that this rollback needs."""
     if rollback.needs_any_of(lost_digests(rollback.settings, [rollback.release])):
         what = f"nothing was rolled back: the registry has lost an image of {rollback.target}"
-        raise OpsError(what, without_the_image(live.situation(stack), rollback).render())
+        raise OpsError(what, without_the_image(observed.situation(stack), rollback).render())
 
 
 def ways_to_proceed(situation: Situation, plan: Plan, found: Sequence[Danger], command: str) -> str:
@@ -87,7 +87,7 @@ def current_advice(stack: Stack) -> list[Track]:
     stack.clear_cache()
     try:
         nodes = survey.take_survey(stack)
-        live = Live.after_survey(stack, nodes)
+        observed = Observed.after_survey(stack, nodes)
     except OpsError:  # The state is unreachable.
         return []
     found = list(survey.findings(stack, nodes))
@@ -96,4 +96,4 @@ def current_advice(stack: Stack) -> list[Track]:
             cluster = stack.connect()
             pods, events = cluster.all(Pod), cluster.all(Event)
             found += diagnose(Objects(nodes=cluster.all(Node), pods=pods, events=events))
-    return next_steps(live.situation_with(stack, nodes, found))
+    return next_steps(observed.situation_with(stack, nodes, found))

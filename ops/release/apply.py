@@ -18,8 +18,8 @@ from honeydue.images import build
 from honeydue.release.history.history import History
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
-from ops.cluster.live import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
+from ops.cluster.observed import Observed
 from ops.pulumi.failures import StalePlanError, without_marks
 from ops.pulumi.stack import Stack
 from ops.release.advice import advising
@@ -53,7 +53,7 @@ def decline(*, dry_run: bool) -> Outcome:
 
 
 @contextmanager
-def locked(stack: Stack, title: str, seen: Live) -> Iterator[Live]:
+def locked(stack: Stack, title: str, seen: Observed) -> Iterator[Observed]:
     """Hold the cluster lock during the block, so that no other `ops` command can deploy.
 
     `seen` holds the release history and the cluster's drift at the time the plan was shown to the
@@ -64,17 +64,17 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[Live]:
     with acquire_lock(stack, title):
         if pending_types(stack.backend.state()):  # It will be edited, so it must be current.
             stack.backend.clear_cache()
-        live = seen.read_again(stack)
+        observed = seen.read_again(stack)
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
             # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
         with advising(stack):
-            yield live
+            yield observed
 
 
 @contextmanager
-def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
+def once_deployed(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
     """Call `write_file` if the Pulumi update in the block makes its release the deployed one.
 
     The update may still fail or be interrupted after that, while it deletes old resources.
@@ -84,8 +84,8 @@ def once_live(stack: Stack, write_file: Callable[[], None]) -> Iterator[None]:
         yield
     except (OpsError, KeyboardInterrupt) as error:
         history = stack.history()
-        is_live = any(run.number >= number and run.has_succeeded for run in history.revisions)
-        if not is_live or isinstance(error, StalePlanError):  # That revision is another run's.
+        is_deployed = any(run.number >= number and run.has_succeeded for run in history.revisions)
+        if not is_deployed or isinstance(error, StalePlanError):  # That revision is another run's.
             raise
         write_file()
         what = f"{history.deployed} is live, but the cleanup after it did not finish"

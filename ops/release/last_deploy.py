@@ -19,7 +19,7 @@ from honeydue.clients.pulumi import state
 from honeydue.cloudflare import fetch_ranges
 from honeydue.config import changes
 from honeydue.local.local_files import local_folder
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.pulumi.stack import Stack
 
 
@@ -30,21 +30,21 @@ class LastDeploy:
         self._stack = stack
         self._program = _program_hash(stack.folder)
 
-    def reason_to_preview(self, live: Live) -> str:
+    def reason_to_preview(self, observed: Observed) -> str:
         """Return why deploying the stack's settings needs a preview, or "". Raises OpsError."""
-        changed = changes.difference(live.history.config, self._stack.settings.decrypted())
+        changed = changes.difference(observed.history.config, self._stack.settings.decrypted())
         paths = [path for path in changed if not path.startswith(changes.IMAGES)]
         if not paths:
             return "this is not a deploy of new code"
         if not all(changes.is_commit(path) for path in paths):
             return "the settings have changed"
-        if live.history.attempts:
+        if observed.history.attempts:
             return "an earlier run did not finish"
         if self._stack.settings.get("honeydue:move"):
             return "honeydue:move is set"
-        if not live.inspection:
+        if not observed.inspection:
             return "the cluster is unreachable"
-        if live.drifts:
+        if observed.drifts:
             return "the cluster has drifted"
 
         if not self._program:
@@ -59,7 +59,7 @@ class LastDeploy:
 
         # The program also derives DNS records from the nodes, and the firewall from Cloudflare.
         previous = state.read(self._stack.backend.state)
-        readiness = live.inspection.node_readiness or {}
+        readiness = observed.inspection.node_readiness or {}
         if not all(readiness.get(server["name"]) for server in previous.of_type("server:Server")):
             return "a node is not Ready"
         if any(is_parked(record) for record in previous.of_type(":DnsRecord")):

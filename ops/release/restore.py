@@ -12,7 +12,7 @@ from honeydue.local.local_files import save_file
 from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import with_admin_emails
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.pulumi.stack import Stack
 from ops.release.apply import run_up
 from ops.terminal import Clock, say
@@ -20,14 +20,14 @@ from ops.terminal import Clock, say
 _HETZNER: Final = "**hcloud:index/**"
 
 
-def run_restore(stack: Stack, live: Live, plan: Plan, clock: Clock) -> None:
+def run_restore(stack: Stack, observed: Observed, plan: Plan, clock: Clock) -> None:
     """Run `pulumi up` to restore the release of `plan.target`. Raises OpsError.
 
     A rollback reads no stack file. It also excludes Hetzner's resources, so that a lost server
     cannot block it.
     """
     with stack.draft(empty=plan.is_rollback) as draft:
-        request = live.request(plan.operation)
+        request = observed.request(plan.operation)
         title = f"{plan.operation.action} to {plan.target}"
         if plan.is_rollback:
             run_up(draft, request, title, clock, builds=False, exclude=[_HETZNER])

@@ -26,7 +26,7 @@ from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revisions
 from ops.cluster import old_cluster
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
@@ -67,7 +67,7 @@ def read(stack: Stack) -> Status:
     found = [line for line in lines if isinstance(line, Finding)]
     results = old_cluster.current.with_clusters(stack, snapshot.url_results)
     found = old_cluster.current.with_advice(stack, results, found)
-    situation = Live(snapshot.history).situation_with(stack, snapshot.survey, found)
+    situation = Observed(snapshot.history).situation_with(stack, snapshot.survey, found)
     is_busy = bool(snapshot.running_command)
     findings = with_advice(replace(situation, drifts=snapshot.drifts, is_busy=is_busy))
     facts = [line for line in lines if isinstance(line, Fact)]

@@ -17,8 +17,8 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import Request
 from honeydue.release.run.inspection import Inspection
-from ops.cluster.live import Live
 from ops.cluster.losses import Losses
+from ops.cluster.observed import Observed
 from ops.commands.deploy import deploy
 from ops.pulumi.cli import Cli
 from ops.pulumi.engine import Engine
@@ -79,7 +79,7 @@ def plan_of(production: Production, stack: Any, folder: Path, request: Request) 
     """Return the plan that the program would make for the operation that `ops` has passed."""
     stack.name, stack.folder = "prod", folder
     wanted = request.operation or operation.Deploy()
-    return Live(production.history, Inspection(production.drifts)).plan(stack, wanted)
+    return Observed(production.history, Inspection(production.drifts)).plan(stack, wanted)
 
 
 class FakeStack(Stack):

@@ -39,7 +39,7 @@ from honeydue.release.run.inputs import Request
 from honeydue.release.run.inspection import Inspection
 from ops import cli
 from ops.cluster import losses, survey
-from ops.cluster.live import Live
+from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError
@@ -207,7 +207,7 @@ class World:
             Finding(drift.name, "scaled manually", "", "", "", kind=Kind.DRIFT)
             for drift in self.production.drifts
         ]
-        situation = Live.of(stack).situation_with(stack, self.survey, found)
+        situation = Observed.of(stack).situation_with(stack, self.survey, found)
         return replace(situation, now=datetime.fromisoformat(TIME))
 
     def tracks(self) -> list[Track]:

@@ -59,7 +59,7 @@ def dangers(plan: Plan) -> list[Danger]:
         return []
     found = [*_stale_state(plan), *_stale_file(plan)]
     found += [*_unwanted_commits(plan), *_manual_changes(plan)]
-    found += _live_without_a_rollout(plan)
+    found += _applied_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
     compared = history.live[-1:] if plan.code_only else history.live
     for revision in compared:
@@ -263,7 +263,7 @@ def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
         )
 
 
-def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
+def _applied_without_a_rollout(plan: Plan) -> Iterator[Danger]:
     """Yield warnings if `plan` undoes settings that a failed deploy may already have applied.
 
     Even a deploy that replaced no pod can have an effect. For example, Traefik uses a new basic

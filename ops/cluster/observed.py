@@ -26,7 +26,7 @@ from ops.vendors import images
 
 
 @dataclass(frozen=True)
-class Live:
+class Observed:
     """A stack's release history, and how the cluster differs from Pulumi's state.
 
     A command reads it once for its plan, and once more under the lock.
@@ -37,10 +37,10 @@ class Live:
     """None if there is no cluster, or it is unreachable."""
 
     @staticmethod
-    def of(stack: Stack) -> Live:
+    def of(stack: Stack) -> Observed:
         history = stack.history()
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
-            return Live(history)
+            return Observed(history)
         cluster = stack.connect()
         expected: detection.Expected = detection.unmodified
         with suppress(OpsError):  # A rollback must work with a broken settings file.
@@ -48,16 +48,16 @@ class Live:
         try:
             inspection = Inspection.of(cluster, stack.backend.state()["resources"], expected)
             history = history.with_newest_in_cluster(inspection.newest_revision)
-            return Live(with_live_revisions(history, cluster), inspection)
+            return Observed(with_live_revisions(history, cluster), inspection)
         except UnreachableError:
-            return Live(history)
+            return Observed(history)
 
     @staticmethod
-    def after_survey(stack: Stack, survey: Survey) -> Live:
+    def after_survey(stack: Stack, survey: Survey) -> Observed:
         """Like `of`, but without waiting again for a cluster that the survey could not reach."""
         if survey.cluster_error:
-            return Live(stack.history())
-        return Live.of(stack)
+            return Observed(stack.history())
+        return Observed.of(stack)
 
     @property
     def drifts(self) -> Sequence[detection.Drift]:
@@ -99,12 +99,12 @@ class Live:
         """Return the request that makes the program perform `operation` on this inspection."""
         return Request(operation, self.inspection)
 
-    def read_again(self, stack: Stack) -> Live:
+    def read_again(self, stack: Stack) -> Observed:
         """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.
 
         This uses the cached state. `Engine.up` checks that it is still current.
         """
-        now = Live.of(stack)
+        now = Observed.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
             raise StalePlanError
         return now
