@@ -85,7 +85,7 @@ class Observed:
     def situation_with(self, stack: Stack, survey: Survey, found: Sequence[Finding]) -> Situation:
         """Return the situation with these findings, and with what could block their fixes."""
         lost: set[str] = set()
-        if self.history.attempts or any(finding.kind is Kind.RELEASE for finding in found):
+        if self.history.unfinished_runs or any(finding.kind is Kind.RELEASE for finding in found):
             lost = images.lost_for_a_rollback(stack.name, self.history)
         return replace(
             self.situation(stack),

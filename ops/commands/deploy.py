@@ -151,7 +151,8 @@ def _release(
         with apply.once_deployed(draft, write_file):
             apply.run_up(draft, observed.request(operation), title, clock)
     except UpdateError as error:
-        if no_rollback or len(draft.history().unfinished) <= len(observed.history.unfinished):
+        earlier = observed.history.unfinished_deploys
+        if no_rollback or len(draft.history().unfinished_deploys) <= len(earlier):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)
@@ -160,7 +161,7 @@ def _release(
 
 def _write_settings(stack: Stack, commits: Change) -> None:
     """Write the deployed commits and image digests to the settings file."""
-    if deployed := stack.history().current:
+    if deployed := stack.history().deployed_release:
         stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
 

@@ -89,7 +89,7 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
 
 
 def _require_cloudflare_for_hosts(plan: Plan) -> None:
-    deployed = plan.history.release_of(plan.history.targets[-1])
+    deployed = plan.history.release_of(plan.history.restorable[-1])
     hosts = ", ".join(sorted(plan.release.hosts ^ deployed.hosts))
     if not hosts:
         return

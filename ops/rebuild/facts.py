@@ -170,7 +170,7 @@ def query_vendors(stack: Stack, release: Plan, options: Options) -> Vendors:
         k3s.verify(K3s.read(settings.k3s))
 
     known = settings.images if release.target else history.known_digests(settings)
-    trusts_tags = not (history.current or options.build or options.new_keys)
+    trusts_tags = not (history.deployed_release or options.build or options.new_keys)
     found = images.find(settings, known, stack.folder, trusts_tags=trusts_tags)
     if _with_images(release, found).takes_a_backup:
         with querying(Subject.BACKUP):

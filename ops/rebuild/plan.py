@@ -114,7 +114,7 @@ def _context(facts: Facts, scope: Scope) -> Iterator[Line]:
     yield "backend", facts.backend
     if facts.survey.losses.keys_missing and scope.to_reinstall:
         yield "", "If this is not the right backend, stop here, and run `pulumi login`"
-    elif scope.replaces_keys and facts.release.history.current:
+    elif scope.replaces_keys and facts.release.history.deployed_release:
         yield "", "This trusts the state. If a thief could write it, see docs/stolen-laptop.md"
     if not facts.survey.hetzner_error:
         yield "servers", str(facts.survey.losses)
@@ -130,7 +130,7 @@ def _context(facts: Facts, scope: Scope) -> Iterator[Line]:
 def _release(facts: Facts, options: Options, scope: Scope) -> Iterator[Line]:
     plan, file = scope.release, f"Pulumi.{facts.settings.stack}.yaml"
     source = f"from revision {plan.target.number}" if plan.target else f"from {file}"
-    reason = "" if plan.history.current else ", because the Pulumi state has no deployed release"
+    reason = "" if plan.history.deployed else ", because the Pulumi state has no deployed release"
     yield Label.RELEASE, f"{plan.release.commit} {source}{reason}".strip()
     omitted = (Label.RELEASE, Label.EGRESS, Label.VERIFY)
     yield from (line for line in summarize(plan) if line[0] not in omitted)

@@ -42,7 +42,7 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError if another `ops` command holds the stack's locks. Remove stale locks."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
-    if break_lock or stack.history().unfinished or pending_types(stack.backend.state()):
+    if break_lock or stack.history().unfinished_deploys or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
         stack.backend.clear_cache()  # Another Pulumi update may have finished in the meantime.
 
@@ -149,7 +149,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     line = f"Production runs {history.deployed}"
     if outcome == Outcome.DONE:
         line += "."
-    elif history.current == before.current:
+    elif history.deployed_release == before.deployed_release:
         line = f"The deploy failed. {line}, the same release as before."
     else:
         line = f"The deploy failed. {line}."

@@ -38,7 +38,7 @@ class LastDeploy:
             return "this is not a deploy of new code"
         if not all(changes.is_commit(path) for path in paths):
             return "the settings have changed"
-        if observed.history.attempts:
+        if observed.history.unfinished_runs:
             return "an earlier run did not finish"
         if self._stack.settings.get("honeydue:move"):
             return "honeydue:move is set"

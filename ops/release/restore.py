@@ -50,7 +50,7 @@ def write_rollback(stack: Stack) -> None:
     with suppress(OpsError):  # It is reported below.
         stack.load()
     file, history = stack.settings.file, stack.history()
-    release = history.release_of(history.targets[-1])
+    release = history.release_of(history.restorable[-1])
     try:
         written = stack.settings.decrypted()
         wanted = with_admin_emails(
@@ -64,7 +64,7 @@ def write_rollback(stack: Stack) -> None:
             )
         stack.settings.write({**change, changes.IMAGES: release.digests or None})
     except OpsError as error:
-        fix = suggest.ops(f"rollback {history.targets[-1].number}")
+        fix = suggest.ops(f"rollback {history.restorable[-1].number}")
         say(
             f"{file.name} was not written: {error.what}\n"
             f"  fix: correct that error, then update the file: {fix}",

@@ -122,7 +122,7 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
             yield Fact("", f"it restored revision {deployed.rollback_to}; see `ops releases`")
     if snapshot.running_command:
         yield Fact("in progress", str(snapshot.running_command))
-    elif not history.attempts:  # Otherwise `next_steps` reports the unfinished revision.
+    elif not history.unfinished_runs:  # Otherwise `next_steps` reports the unfinished revision.
         yield from _unfinished_update(snapshot)
 
 
@@ -148,7 +148,7 @@ def _changes_the_state(run: Update) -> bool:
 def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
     """Report the settings in which the stack file differs from production."""
     history, stack = snapshot.history, snapshot.stack
-    if not history.current:
+    if not history.deployed_release:
         return
     file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
     if not (change := changes.difference(history.config, file)):

@@ -163,14 +163,14 @@ class History(Stored):
         """
         if not self.deployed:
             return False
-        if any(run.on_stale_state for run in self.unfinished):
+        if any(run.on_stale_state for run in self.unfinished_deploys):
             return True
-        started = (run.number for run in self.unfinished if run.has_started)
+        started = (run.number for run in self.unfinished_deploys if run.has_started)
         is_known = self.newest_in_cluster in started
         return self.newest_in_cluster > self.deployed.number and not is_known
 
     @property
-    def targets(self) -> list[Revision]:
+    def restorable(self) -> list[Revision]:
         """The possible rollback targets: successful revisions whose settings are still stored."""
         return [
             revision
@@ -181,7 +181,7 @@ class History(Stored):
     @property
     def is_full(self) -> bool:
         """True if the retention limit is reached, so that each new release evicts the oldest."""
-        return len({revision.release for revision in self.targets}) >= KEPT
+        return len({revision.release for revision in self.restorable}) >= KEPT
 
     @property
     def deployed(self) -> Revision | None:
@@ -193,7 +193,7 @@ class History(Stored):
         )
 
     @property
-    def unfinished(self) -> list[Revision]:
+    def unfinished_deploys(self) -> list[Revision]:
         """The deploys and rollbacks since the last successful one: failed, killed or running."""
         since = self.deployed.number if self.deployed else 0
         return [
@@ -201,31 +201,35 @@ class History(Stored):
         ]
 
     @property
-    def attempts(self) -> list[Revision]:
-        """The runs of any kind since the last complete one. They include `unfinished`."""
+    def unfinished_runs(self) -> list[Revision]:
+        """The runs of any kind since the last complete one. They include `unfinished_deploys`."""
         complete = (run for run in reversed(self.revisions) if run.has_succeeded)
         since = next((run.number for run in complete if run.action != "targeted"), 0)
         later = [run for run in self.revisions if run.number > since and not run.has_succeeded]
-        return [*(run for run in self.unfinished if run.number < since), *later]
+        return [*(run for run in self.unfinished_deploys if run.number < since), *later]
 
     @property
     def interrupted_rebuild(self) -> Revision | None:
         """The last run, if it is a rebuild that has stopped through no fault of its release."""
-        last = self.attempts[-1] if self.attempts else None
+        last = self.unfinished_runs[-1] if self.unfinished_runs else None
         return last if last and last.action == "rebuild" and last.cause != "release" else None
 
     @property
-    def release_attempts(self) -> list[Revision]:
-        """`attempts`, without the rebuilds that `ops rebuild` will resume."""
+    def unfinished_besides_rebuild(self) -> list[Revision]:
+        """`unfinished_runs`, without the rebuilds that `ops rebuild` will resume."""
         if not self.interrupted_rebuild:
-            return self.attempts
-        return [run for run in self.attempts if run.action != "rebuild" or run.cause == "release"]
+            return self.unfinished_runs
+        return [
+            run for run in self.unfinished_runs if run.action != "rebuild" or run.cause == "release"
+        ]
 
     @property
     def failures(self) -> dict[int | None, Revision]:
-        """The releases that `attempts` have proved unable to run: the last such run, by key."""
+        """The releases that unfinished runs proved unable to run: the last such run, by key."""
         deployed = self.deployed.release if self.deployed else None
-        return {run.release or deployed: run for run in self.attempts if run.cause == "release"}
+        return {
+            run.release or deployed: run for run in self.unfinished_runs if run.cause == "release"
+        }
 
     @property
     def intended(self) -> Revision | None:
@@ -234,7 +238,7 @@ class History(Stored):
         It is the operator's unfinished rollback, unless its release has proved unable to run.
         Otherwise it is the deployed revision.
         """
-        rollbacks = (run for run in reversed(self.unfinished) if run.action == "rollback")
+        rollbacks = (run for run in reversed(self.unfinished_deploys) if run.action == "rollback")
         return next((run for run in rollbacks if run.release not in self.failures), self.deployed)
 
     @property
@@ -248,12 +252,12 @@ class History(Stored):
         These are the last successful deploy, and later failed ones that partly rolled out.
         """
         return [
-            *self.targets[-1:],
-            *(revision for revision in self.unfinished if revision.went_live),
+            *self.restorable[-1:],
+            *(revision for revision in self.unfinished_deploys if revision.went_live),
         ]
 
     @property
-    def current(self) -> Release | None:
+    def deployed_release(self) -> Release | None:
         """The settings and images that were last deployed successfully, or None."""
         return self.release_of(self.deployed) if self.deployed else None
 
@@ -263,7 +267,7 @@ class History(Stored):
 
         Empty before the first successful deploy.
         """
-        return self.config_of(self.current) if self.current else {}
+        return self.config_of(self.deployed_release) if self.deployed_release else {}
 
     @property
     def login_header(self) -> str:
@@ -310,7 +314,7 @@ class History(Stored):
         If an image was built more than once, the digest from the newest revision is used.
         """
         known = dict(settings.images)
-        for release in self.releases_of(self.targets):
+        for release in self.releases_of(self.restorable):
             known |= release.digests
         return known
 
@@ -363,7 +367,7 @@ class History(Stored):
         The flag means that at least one service was rolled out, although the deploy did not
         complete. `numbers` are revision numbers.
         """
-        unfinished = {revision.number for revision in self.unfinished}
+        unfinished = {revision.number for revision in self.unfinished_deploys}
         return self._updated(unfinished.intersection(numbers), went_live=True)
 
     def failed(self, reason: str, cause: Cause, **details: Any) -> History:
@@ -398,7 +402,7 @@ class History(Stored):
         may have run in production.
         """
         successful = set()
-        failed = {revision.release for revision in self.unfinished}
+        failed = {revision.release for revision in self.unfinished_deploys}
         for revision in reversed(self.revisions):
             if revision.went_live:
                 failed.add(revision.release)

@@ -55,7 +55,7 @@ class Danger(NamedTuple):
 def dangers(plan: Plan) -> list[Danger]:
     """Return the plan's risky changes, without duplicates. The first deploy has none."""
     history = plan.history
-    if not history.current:
+    if not history.deployed_release:
         return []
     found = [*_stale_state(plan), *_stale_file(plan)]
     found += [*_unwanted_commits(plan), *_manual_changes(plan)]
@@ -215,7 +215,7 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     `suspend`, and the restore will start the service again.
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
-    for revision in plan.history.unfinished:
+    for revision in plan.history.unfinished_deploys:
         names = sorted(set(revision.reverted) - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
@@ -251,9 +251,9 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
-    if not plan.history.unfinished:
+    if not plan.history.unfinished_deploys:
         return
-    last = plan.history.unfinished[-1]
+    last = plan.history.unfinished_deploys[-1]
     settings = plan.history.release_of(last).settings
     is_from_file = last.action == "rebuild" and not last.rollback_to
     if is_from_file and changes.difference(settings, plan.release.settings):
@@ -274,7 +274,7 @@ def _applied_without_a_rollout(plan: Plan) -> Iterator[Danger]:
         name for service in plan.settings.services.values() for name in service.middleware_secrets
     }
     passwords = tuple(f"{SECRETS}.{name}" for name in names)
-    for revision in plan.history.unfinished:
+    for revision in plan.history.unfinished_deploys:
         yield from _returning_secrets(plan, revision, passwords)
 
 

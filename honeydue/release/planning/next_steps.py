@@ -111,8 +111,8 @@ def unfinished_revisions(situation: Situation) -> Iterator[Finding]:
             yield _unfinished(rebuild, Kind.SERVER)
         else:
             yield _unfinished(rebuild, Kind.NODE, WAIT_FOR_HETZNER)
-    if history.release_attempts:
-        yield _unfinished(history.release_attempts[-1], Kind.UNFINISHED)
+    if history.unfinished_besides_rebuild:
+        yield _unfinished(history.unfinished_besides_rebuild[-1], Kind.UNFINISHED)
 
 
 def _unfinished(run: Revision, kind: Kind, fix: str = "") -> Finding:
@@ -157,10 +157,14 @@ def _is_dependency(situation: Situation, finding: Finding) -> bool:
     history, name = situation.history, finding.service
     if finding.kind not in (Kind.POD, Kind.RELEASE) or _may_have_drifted(situation, name):
         return False
-    if finding.kind is Kind.POD and history.attempts and _can_resume(history.attempts[-1]):
+    if (
+        finding.kind is Kind.POD
+        and history.unfinished_runs
+        and _can_resume(history.unfinished_runs[-1])
+    ):
         return True
     called = {"traefik"} | _called_services(situation)
-    return name in called and not _replaces_pods(history, history.unfinished, name)
+    return name in called and not _replaces_pods(history, history.unfinished_deploys, name)
 
 
 def _may_have_drifted(situation: Situation, service: str) -> bool:
@@ -173,7 +177,7 @@ def _can_resume(revision: Revision) -> bool:
 
 def _replaces_pods(history: History, revisions: Sequence[Revision], name: str) -> bool:
     """Return True if one of these revisions has other pods for this service than the deployed."""
-    deployed = history.current
+    deployed = history.deployed_release
     releases = history.releases_of(revisions)
     return bool(deployed and any(release.replaces_pods_of(deployed, name) for release in releases))
 
@@ -234,12 +238,13 @@ def _service(situation: Situation, finding: Finding) -> Advice:
     history = situation.history
     own = Step(f"to fix {finding.about}", finding.fix or suggest.ops(f"logs {finding.service}"))
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
-    if history.release_attempts and finding.change is None:  # Otherwise the fix is a deploy.
+    # If the finding has a change, its fix is a deploy.
+    if history.unfinished_besides_rebuild and finding.change is None:
         recovery = _recovery(situation)  # It may need no decision once the service works.
         if recovery.is_decision:
             return advice
         return replace(advice, steps=[*advice.steps, *recovery.steps])
-    if finding.kind is Kind.RELEASE and history.unfinished:
+    if finding.kind is Kind.RELEASE and history.unfinished_deploys:
         return _recovery(situation)
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
         rollback = Restore(action="rollback", revision=previous.number)
@@ -284,7 +289,8 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
         return None
     # A later revision of the same release has changed nothing that a rollback would undo.
     same = takewhile(
-        lambda revision: revision.release == history.targets[-1].release, history.targets[::-1]
+        lambda revision: revision.release == history.restorable[-1].release,
+        history.restorable[::-1],
     )
     deploy = history.source_of(list(same)[-1])
     earlier = restore.earlier(history, history.deployed)
@@ -301,7 +307,7 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
 def _recovery(situation: Situation) -> Advice:
     """Advise on how to get back to the intended release after an unfinished run, or drift."""
     history = situation.history
-    action: RestoreAction = "rollback" if history.unfinished else "repair"
+    action: RestoreAction = "rollback" if history.unfinished_deploys else "repair"
     if not (intended := restore.intended(history, action)):
         return _first_deploy(history)
     if failed := _failed_restore(history):
@@ -309,11 +315,11 @@ def _recovery(situation: Situation) -> Advice:
     purpose = f"to restore {history.revision(intended.revision)}"
     advice = _restore(situation, intended, purpose, suggest.ops(action))
     steps = list(advice.steps)
-    if history.unfinished:
-        last = history.unfinished[-1]
+    if history.unfinished_deploys:
+        last = history.unfinished_deploys[-1]
         if not last.rollback_to and last.cause != "release":
             steps.append(Step(f"or rerun the {last.action} to resume it"))
-    if sum(bool(run.rollback_to) for run in history.attempts) > 1:
+    if sum(bool(run.rollback_to) for run in history.unfinished_runs) > 1:
         steps.append(
             Step("if it keeps failing, roll back to another revision", suggest.ops("releases"))
         )
@@ -420,7 +426,7 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
     history, live = plan.history, plan.history.live[-1]
     assert plan.target
     # If a finished deploy changed only settings, the faulty code may be older.
-    older = [] if history.unfinished else restore.earlier(history, plan.target)
+    older = [] if history.unfinished_deploys else restore.earlier(history, plan.target)
     target = next(
         (revision for revision in (plan.target, *older) if revision.images != live.images), None
     )
@@ -453,7 +459,7 @@ def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]
 
 def _failed_restore(history: History) -> Revision | None:
     """Return the last run in which a restored release, or the deployed one, was unable to run."""
-    deployed = history.targets[-1].release
+    deployed = history.restorable[-1].release
     failed = [run for key, run in history.failures.items() if run.rollback_to or key == deployed]
     return max(failed, key=lambda run: run.number, default=None)
 
@@ -464,7 +470,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     operation = restore.intended(history, "rollback")
     assert operation
     intended = history.revision(operation.revision)
-    target = history.revision(failed.rollback_to or history.targets[-1].number)
+    target = history.revision(failed.rollback_to or history.restorable[-1].number)
     migrations = restore.later_schema_changes(history, target.number, target.database)
     if failed.rerendered:
         yield reverting_the_update()
@@ -474,7 +480,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     others = [intended]
     # If a failed deploy has broken the restored release, an even older one is no remedy.
     is_broken_by_a_deploy = failed.phase == "verification" and any(
-        run.images != target.images and not run.rollback_to for run in history.unfinished
+        run.images != target.images and not run.rollback_to for run in history.unfinished_deploys
     )
     if not (migrations or is_broken_by_a_deploy):
         others += restore.earlier(history, target)
@@ -495,7 +501,7 @@ def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
     """Offer the failed deploy that migrated, if only a service other than the broken one failed."""
     history = situation.history
-    migrated = [run for run in history.unfinished if run.migrations and run.went_live]
+    migrated = [run for run in history.unfinished_deploys if run.migrations and run.went_live]
     if not migrated:
         return
     revision = migrated[-1]
@@ -554,7 +560,7 @@ def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step
     taken_by = next(
         (revision.number for revision in history.revisions if revision.backup == backup), 0
     )
-    earlier = [revision for revision in history.targets if revision.number < taken_by]
+    earlier = [revision for revision in history.restorable if revision.number < taken_by]
     if earlier:
         before = earlier[-1]
         intended = history.intended_release

@@ -76,7 +76,7 @@ class Plan:
 
         False if it changes only the infrastructure, or nothing.
         """
-        return self.changes_the_release or bool(self.history.unfinished)
+        return self.changes_the_release or bool(self.history.unfinished_deploys)
 
     @cached_property
     def deployed_services(self) -> Services:
@@ -85,7 +85,7 @@ class Plan:
     @cached_property
     def _running(self) -> list[Release]:
         """The releases that may be running: those of unfinished deploys, then the deployed one."""
-        return self.history.releases_of([*self.history.unfinished, *self.history.live])
+        return self.history.releases_of([*self.history.unfinished_deploys, *self.history.live])
 
     @cached_property
     def changes(self) -> dict[str, tuple[Any, Any]]:
@@ -115,7 +115,7 @@ class Plan:
     @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""
-        running = [*self.history.unfinished, *self.history.live]
+        running = [*self.history.unfinished_deploys, *self.history.live]
         return self._with_other_pods(self.release, self.templates, running)
 
     @cached_property
@@ -125,7 +125,7 @@ class Plan:
         The cause is usually an update of this repository. A rollback renders the old settings with
         the same program and infrastructure, so it cannot undo such a change.
         """
-        deployed, release = self.history.deployed, self.history.current
+        deployed, release = self.history.deployed, self.history.deployed_release
         if not (deployed and release and self.restarts):
             return []
         config = release_settings.with_release(self.settings.config, release.settings)
@@ -159,7 +159,9 @@ class Plan:
         if self.operation.no_migration:
             return []
         history, deployed_jobs = self.history, services.pre_deploy_jobs(self.deployed_services)
-        releases = [release for release in (history.current, history.intended_release) if release]
+        releases = [
+            release for release in (history.deployed_release, history.intended_release) if release
+        ]
         done = [_migration(release, job) for release in releases for job in deployed_jobs]
         jobs = services.pre_deploy_jobs(self.settings.services)
         return [job for job in jobs if _migration(self.release, job) not in done]
@@ -178,7 +180,7 @@ class Plan:
         may include database credentials. Without a history, all code is new, because the database
         may be older than the state.
         """
-        running = self.history.current.images if self.history.current else {}
+        running = self.history.deployed_release.images if self.history.deployed_release else {}
         return any(
             self.release.images[name] != running.get(name)
             for name, service in self.settings.services.items()
@@ -194,9 +196,9 @@ class Plan:
         """The manual changes that this Pulumi run will revert."""
         if not self.reverts_drift:
             return []
-        return [drift for drift in self.drifts if drift.is_manual and not self._is_intended(drift)]
+        return [drift for drift in self.drifts if drift.is_manual and not self._is_adopted(drift)]
 
-    def _is_intended(self, drift: Drift) -> bool:
+    def _is_adopted(self, drift: Drift) -> bool:
         """Return True if a manual change in the cluster matches the settings being deployed."""
         if drift.replicas is not None and drift.name in self.settings.services:
             return self.settings.services[drift.name].replicas == drift.replicas
@@ -243,7 +245,7 @@ class Plan:
         """
         if self.migrations:
             return True
-        return any(revision.migrations for revision in self.history.unfinished)
+        return any(revision.migrations for revision in self.history.unfinished_deploys)
 
     @property
     def affected_services(self) -> list[str]:
@@ -261,7 +263,7 @@ class Plan:
 
         What a failed deploy broke is never among them, for a retry or for a restore.
         """
-        started = [run for run in self.history.unfinished if run.has_started]
+        started = [run for run in self.history.unfinished_deploys if run.has_started]
         if not started:
             return tuple(failing_now)
         if self.target:  # It has taken only two samples.
@@ -278,7 +280,7 @@ class Plan:
         That deploy ran a migration, or it replaced pods and this run deploys a new release. The
         current failures would then make a bad release look normal.
         """
-        for revision in self.history.unfinished:
+        for revision in self.history.unfinished_deploys:
             if revision.migrations or (revision.went_live and self._is_new_release):
                 return revision.baseline.get(name, Counts())
         return None
@@ -294,7 +296,7 @@ class Plan:
         if self.deploys or self.changes or self.operation.action == "rebuild":
             return True
         reverts = self.reverts_drift and self.drifts
-        return bool(reverts or self.history.attempts)
+        return bool(reverts or self.history.unfinished_runs)
 
     def started(self, failing_now: Sequence[str], time: str) -> History:
         """Return the release history with a new `pending` revision for this Pulumi run."""

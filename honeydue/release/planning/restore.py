@@ -52,7 +52,9 @@ def choose_rollback(
 
 def _has_work_to_undo(history: History) -> bool:
     """A failed repair or rebuild of the deployed release leaves nothing for a rollback to undo."""
-    return any(run.release or run.action not in ("repair", "rebuild") for run in history.attempts)
+    return any(
+        run.release or run.action not in ("repair", "rebuild") for run in history.unfinished_runs
+    )
 
 
 def earlier(history: History, revision: Revision) -> list[Revision]:
@@ -66,7 +68,7 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
         before += 1
     rejected, commits = {revision.release}, history.rolled_back_commits
     found = []
-    for target in reversed(history.targets):
+    for target in reversed(history.restorable):
         if target.number < before and target.release not in rejected:
             rejected.add(target.release)
             if target.status != "rolled-back" and commits.isdisjoint(target.commits.values()):
@@ -86,7 +88,7 @@ def _previous(history: History) -> Revision:
 
 
 def _find(history: History, wanted: str) -> Revision:
-    for revision in reversed(history.targets):
+    for revision in reversed(history.restorable):
         commits = {commit[:7] for commit in revision.commits.values()}
         if wanted == str(revision.number) or wanted[:7] in commits:
             return revision

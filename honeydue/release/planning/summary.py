@@ -48,7 +48,7 @@ def summarize(plan: Plan) -> list[Line]:
     The plan is compared with the last successful deploy, and with any unfinished deploys since.
     """
     lines: list[Line] = []
-    if not plan.history.current:
+    if not plan.history.deployed_release:
         lines.append((Label.RELEASE, f"{plan.release.commit or 'new'} (the first deploy)"))
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
@@ -57,7 +57,7 @@ def summarize(plan: Plan) -> list[Line]:
         lines += _restore(plan, target)
     if plan.reverts_drift:
         lines += _drift(plan)
-    for revision in plan.history.unfinished[-3:]:
+    for revision in plan.history.unfinished_deploys[-3:]:
         state = "is partly live" if revision.went_live else "did not finish"
         lines.append(("replaces", f"{revision}, which {state}"))
     return lines
@@ -98,7 +98,7 @@ def _verb(old: Any, new: Any) -> str:
 
 
 def _steps(plan: Plan) -> Iterator[Line]:
-    before = plan.history.current.egress if plan.history.current else {}
+    before = plan.history.deployed_release.egress if plan.history.deployed_release else {}
     for name, ports in plan.release.egress.items():
         if ports != before.get(name):
             yield (
@@ -136,7 +136,7 @@ def _connection_limit(plan: Plan) -> Iterator[Line]:
 
 def _migrations(plan: Plan) -> Iterator[Line]:
     declared = plan.settings.services
-    old_images = plan.history.current.images if plan.history.current else {}
+    old_images = plan.history.deployed_release.images if plan.history.deployed_release else {}
     builds = plan.settings.builds
     same_images = {builds[name].key(name): old_images[name] for name in builds.keys() & old_images}
     for job in plan.migrations:

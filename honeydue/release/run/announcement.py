@@ -54,7 +54,7 @@ def preview_summary(plan: Plan, project: Path) -> list[Line]:
     lines = summarize(plan)
     if plan.target:
         return lines
-    before = plan.history.current.commits if plan.history.current else {}
+    before = plan.history.deployed_release.commits if plan.history.deployed_release else {}
     built = services.built(plan.settings.services)
     by_repository = {service.repository: service for service in built}
     for service in by_repository.values():

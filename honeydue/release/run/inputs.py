@@ -123,7 +123,7 @@ def _name_the_stack_in_advice(stack: str) -> None:
 
 def _read_history(previous: State) -> History:
     history = store.read_history(previous.resources)
-    if history.unfinished and (cluster := cluster_of(previous)):
+    if history.unfinished_deploys and (cluster := cluster_of(previous)):
         with suppress(UnreachableError):  # `inspect_cluster` reports it.
             return with_live_revisions(history, cluster)
     return history

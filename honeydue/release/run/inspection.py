@@ -61,7 +61,7 @@ def with_live_revisions(history: History, cluster: Cluster) -> History:
     Kubernetes continues a rollout after `pulumi up` is interrupted. The stored history may
     therefore not show that a Deployment now runs that deploy's pods.
     """
-    if not history.unfinished:
+    if not history.unfinished_deploys:
         return history
     return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
 

@@ -347,7 +347,7 @@ class ReleaseRun:
         live = rollout.observed(self._cluster, name, report)
         now = rollout.identity(live)
         is_updated = now[:2] != rollout.declared_identity(self._previous, name)
-        is_unverified = now != verified if history.unfinished else now[:2] != verified[:2]
+        is_unverified = now != verified if history.unfinished_deploys else now[:2] != verified[:2]
         if is_updated or is_reverted or is_unverified:
             if self._plan.target:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)

@@ -172,7 +172,7 @@ def test_a_failed_deploy_rolls_back_and_leaves_the_file_unchanged(stack: FakeSta
     text = stack.settings.file.read_text()
     assert deploy(stack, "badbad0", yes=True) == 3
     assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", None)
-    assert not stack.history().unfinished
+    assert not stack.history().unfinished_deploys
     assert stack.settings.file.read_text() == text
 
 
@@ -181,7 +181,7 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
 ) -> None:
     with pytest.raises(OpsError, match="cannot start"):
         deploy(stack, "badbad0", yes=True, no_rollback=True)
-    assert stack.history().unfinished
+    assert stack.history().unfinished_deploys
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError, match="the rollback failed too"):
         deploy(stack, "badbad0", yes=True)
@@ -241,10 +241,10 @@ def test_rollback_restores_access_and_hosts_that_a_failed_deploy_removed(
 ) -> None:
     access = {"dns.adminHosts": ["admin"], "dns.adminEmails": ["me@myhoneydue.com"]}
     stack.release("bbbbbbb", access)
-    before = stack.history().current
+    before = stack.history().deployed_release
     stack.edit({**dict.fromkeys(access), "dns.suffix": "x"})
     assert deploy(stack, "badbad0", yes=True, allow_danger=True) == 3
-    assert stack.history().current == before
+    assert stack.history().deployed_release == before
     assert rollback(stack, "2", yes=True) == 0
     assert stack.is_as_its_file()
 

@@ -108,7 +108,7 @@ def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
     assert history.is_full
     assert (
         list(history.releases)
-        == [target.number for target in history.targets]
+        == [target.number for target in history.restorable]
         == list(range(3, KEPT + 3))
     )
 
@@ -375,7 +375,7 @@ def test_a_retry_is_compared_with_the_deployed_release_too() -> None:
 
 
 def test_a_rerun_resumes_a_first_deploy_and_an_infrastructure_change() -> None:
-    assert Production().run(Production().plan(FIRST), "fails").history.unfinished
+    assert Production().run(Production().plan(FIRST), "fails").history.unfinished_deploys
     config = edited(FIRST, {"dns.ssl": "full"})
     assert after({}).run(after({}).plan(config), "is killed").plan(config).has_revision
     assert len(after({}).plan(config).targeted(TIME).revisions) == 2

@@ -82,7 +82,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
         "services.api.preDeploy",
     )
     assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
-    assert not history.unfinished
+    assert not history.unfinished_deploys
     assert "canary of admin" in steps.done
     assert "all pods at once" not in steps.done, "only a rollback may"
 
