@@ -1,6 +1,7 @@
 """The release history: an append-only list of revisions, one per Pulumi run that changed something.
 
-This is plain data. store.py keeps it in Pulumi's state.
+This is plain data. store.py keeps it in Pulumi's state. "The history" in
+docs/book/09-deploying.md defines the words deployed, unfinished, live, target and intended.
 """
 
 from __future__ import annotations
@@ -235,8 +236,7 @@ class History(Stored):
     def intended(self) -> Revision | None:
         """The revision whose release should be running. None before the first successful deploy.
 
-        It is the operator's unfinished rollback, unless its release has proved unable to run.
-        Otherwise it is the deployed revision.
+        For an unfinished rollback, this is the rollback's own revision, and not its target.
         """
         rollbacks = (run for run in reversed(self.unfinished_deploys) if run.action == "rollback")
         return next((run for run in rollbacks if run.release not in self.failures), self.deployed)
@@ -247,10 +247,7 @@ class History(Stored):
 
     @property
     def live(self) -> list[Revision]:
-        """The revisions whose settings production may be using.
-
-        These are the last successful deploy, and later failed ones that partly rolled out.
-        """
+        """The revisions whose settings production may be using."""
         return [
             *self.restorable[-1:],
             *(revision for revision in self.unfinished_deploys if revision.went_live),
@@ -258,7 +255,6 @@ class History(Stored):
 
     @property
     def deployed_release(self) -> Release | None:
-        """The settings and images that were last deployed successfully, or None."""
         return self.release_of(self.deployed) if self.deployed else None
 
     @property

@@ -202,7 +202,7 @@ def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:
 def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release) -> dict[str, Any]:
     """Return `config` with the images of the `old` release, for a `--code-only` rollback.
 
-    A service that did not exist in the old release keeps its current image.
+    A service that did not exist in the old release keeps its live image.
     """
     config[RELEASE] = old.settings.get(RELEASE) or config.get(RELEASE)
     for name, service in config[SERVICES].items():
@@ -211,7 +211,7 @@ def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release
                 service.pop(field, None)
                 if field in old_service:
                     service[field] = old_service[field]
-    # Current variables can be build arguments, which changes the build key of the same image.
+    # Live variables can be build arguments, which changes the build key of the same image.
     images = live.images | old.images
     builds = parse(stack, config).builds
     return {**config, IMAGES: {builds[name].key(name): images[name] for name in builds}}
