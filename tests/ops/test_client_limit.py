@@ -23,7 +23,7 @@ def test_no_command_runs_while_it_would_delete_the_rule(prod: FakeProduction, co
     prod.pulumi.resources.append(resource(RULESET, "", urn=URN, id="1"))
     prod.edit({SETTING: 100})
 
-    assert prod.refuses(f"{command} --yes")
+    prod.refuses(f"{command} --yes", "no longer supported")
 
     assert f"state delete --yes --target-dependents '{URN}'" in prod.output
     assert (f"config rm --path {SETTING}" in prod.output) == (command != "rollback")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ops.pulumi.failures import UpdateError
 from tests.support.fake_cluster import pod
-from tests.support.fake_production import RECORD, SERVER, FakeProduction
+from tests.support.fake_production import DECLINED, RECORD, SERVER, FakeProduction
 from tests.support.fake_pulumi import foreign
 
 MAIL = foreign(RECORD, "mail", {"name": "myhoneydue.com", "type": "MX"})
@@ -63,7 +63,7 @@ def test_a_rebuild_that_would_have_to_adopt_one_stops_no_server(prod: FakeProduc
 def test_a_rollback_lists_them_before_it_asks(prod: FakeProduction) -> None:
     prod.deploy("bbbbbbb", "aaaaaaa")
     prod.pulumi.resources.append(MAIL)
-    assert prod.refuses("rollback", ["n"])
+    prod.refuses("rollback", DECLINED, ["n"])
     assert "DnsRecord mail" in prod.output
 
 

@@ -62,6 +62,10 @@ OWN_ADDRESS: Final = "203.0.113.7"
 OLD_CLUSTER: Final = "the old cluster"
 """The comment of the only other DNS record that a command may rename."""
 
+# Common causes for `FakeProduction.refuses`.
+DECLINED: Final = "[y/N]"
+LOCKED: Final = "another command holds the lock"
+
 HETZNER: Final = "api.hetzner.cloud"
 CLOUDFLARE: Final = "api.cloudflare.com"
 REGISTRY: Final = "registry.test"
@@ -428,12 +432,19 @@ class FakeProduction:
         with self.clouds.cloudflare.store.transaction() as state:
             state["caller"] = address
 
-    def refuses(self, command: str, typed: Sequence[str] | None = None) -> bool:
-        """Run a command that must change nothing, and return whether it failed."""
+    def changes_nothing(self, command: str, typed: Sequence[str] | None = None) -> int:
+        """Run a command that must change nothing, and return its exit code."""
         before = self.snapshot()
         code = self.ops(command, typed=typed)
         assert self.snapshot() == before
-        return code == 1
+        return code
+
+    def refuses(self, command: str, cause: str, typed: Sequence[str] | None = None) -> None:
+        """Run a command that must fail, change nothing, and print `cause`."""
+        assert self.changes_nothing(command, typed) == 1
+        assert cause in self.output
+        if cause == DECLINED:
+            assert "error:" not in self.output
 
     def install_tool(self, name: str, script: str) -> None:
         (self.folder / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")

@@ -18,7 +18,7 @@ from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
-from tests.support.fake_production import FakeProduction
+from tests.support.fake_production import LOCKED, FakeProduction
 from tests.support.minimal_stack import Production, hold_lock
 
 
@@ -146,12 +146,12 @@ def test_the_lock_of_a_process_that_runs_on_this_machine_is_not_offered_for_brea
     prod: FakeProduction,
 ) -> None:
     prod.hold_lock(machine=socket.gethostname(), process=os.getppid())
-    assert prod.refuses("nodes restart --yes", ["y"])
+    prod.refuses("nodes restart --yes", LOCKED, ["y"])
 
 
 def test_the_same_process_id_on_another_machine_is_another_command(prod: FakeProduction) -> None:
     prod.hold_lock(process=os.getpid())
-    assert prod.refuses("rebuild --new-keys --yes --stack prod")
+    prod.refuses("rebuild --new-keys --yes --stack prod", LOCKED)
 
 
 @pytest.mark.parametrize("answer", ["y", "n"])

@@ -14,7 +14,7 @@ from honeydue.hetzner import outage
 from honeydue.k3s.releases import CARRIED
 from honeydue.local import waiting
 from tests.support.fake_cluster import pod
-from tests.support.fake_production import HOST, NODES, REGISTRY, FakeProduction
+from tests.support.fake_production import DECLINED, HOST, LOCKED, NODES, REGISTRY, FakeProduction
 from tests.support.fake_pulumi import resource, secret
 
 REPLACE = "nodes replace honeydue-2 --yes"
@@ -70,18 +70,18 @@ def test_only_the_named_server_is_erased_once_it_has_no_users_pods_or_vote(
 
 @pytest.mark.parametrize("command", ["replace honeydue-2", "upgrade v1.37"])
 def test_declined_maintenance_changes_nothing(prod: FakeProduction, command: str) -> None:
-    assert prod.refuses(f"nodes {command}", ["n"])
+    prod.refuses(f"nodes {command}", DECLINED, ["n"])
 
 
 def test_no_server_is_erased_beside_another_command(prod: FakeProduction) -> None:
     prod.hold_lock()
-    assert prod.refuses(REPLACE)
+    prod.refuses(REPLACE, LOCKED)
 
 
 def test_no_other_server_is_erased_while_an_agent_is_lost(prod: FakeProduction) -> None:
     prod.keep_managers("honeydue-1")
     prod.lose("honeydue-3")
-    assert prod.refuses(REPLACE)
+    prod.refuses(REPLACE, "no longer has the server honeydue-3")
 
 
 def test_no_server_is_erased_that_could_not_pull_an_image(prod: FakeProduction) -> None:
@@ -90,7 +90,7 @@ def test_no_server_is_erased_that_could_not_pull_an_image(prod: FakeProduction) 
         "metadata": {"name": "api", "namespace": "honeydue"},
         "spec": {"template": {"spec": {"containers": containers}}},
     }
-    assert prod.refuses(REPLACE)
+    prod.refuses(REPLACE, "unable to pull")
 
 
 def test_no_server_is_erased_to_install_a_k3s_that_was_not_verified(prod: FakeProduction) -> None:
@@ -118,7 +118,7 @@ def test_a_dead_node_that_is_not_replaced_gets_no_users(prod: FakeProduction) ->
     prod.crash("honeydue-2", "honeydue-3")
     prod.park("honeydue-2")
 
-    assert prod.refuses(REPLACE)
+    prod.refuses(REPLACE, "would lose quorum")
 
 
 def test_a_resumed_replacement_does_not_erase_the_server_again(prod: FakeProduction) -> None:
@@ -166,8 +166,8 @@ def test_the_only_manager_is_erased_only_with_the_consent_of_a_rebuild(
     prod: FakeProduction,
 ) -> None:
     prod.keep_managers("honeydue-1")
-    assert prod.refuses("nodes replace honeydue-1 --yes")
-    assert prod.refuses("nodes replace honeydue-1 --stack prod", ["y", "y"])
+    prod.refuses("nodes replace honeydue-1 --yes", "pass --yes and --stack")
+    prod.refuses("nodes replace honeydue-1 --stack prod", "type the stack's name:", ["y", "y"])
 
     assert prod.ops("nodes replace honeydue-1 --yes --stack prod") == 0
 

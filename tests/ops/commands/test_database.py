@@ -27,7 +27,7 @@ from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache
 from tests.support.fake_cluster import pod, typed
-from tests.support.fake_production import FakeProduction
+from tests.support.fake_production import DECLINED, FakeProduction
 from tests.support.fake_pulumi import secure
 
 SETTINGS: Final = {
@@ -203,8 +203,8 @@ def test_nothing_is_restored_without_consent_or_from_an_unknown_backup(
     prod: FakeProduction,
 ) -> None:
     Jobs(prod)
-    assert prod.refuses("database restore latest copy --force", ["n"])
-    assert prod.refuses("database restore t copy --yes")
+    prod.refuses("database restore latest copy --force", DECLINED, ["n"])
+    prod.refuses("database restore t copy --yes", "there is no backup t")
 
 
 @pytest.mark.parametrize("action", ["backup", "verify", "restore latest copy --yes"])

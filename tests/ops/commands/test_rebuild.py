@@ -19,10 +19,12 @@ from rehearsal.clouds.k3s import RELEASES
 from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import (
     CLOUDFLARE,
+    DECLINED,
     HETZNER,
     HOST,
     K3S_SITE,
     LABELS,
+    LOCKED,
     NODES,
     OWN_ADDRESS,
     REGISTRY,
@@ -52,8 +54,8 @@ def reinstalls(prod: FakeProduction) -> bool:
     return outage.is_rebuild_unfinished(update.resources)
 
 
-def reinstall_is_blocked(prod: FakeProduction, options: str = "") -> bool:
-    return prod.refuses(f"{UNATTENDED} --new-keys {options}")
+def refuses_to_reinstall(prod: FakeProduction, cause: str, options: str = "") -> None:
+    prod.refuses(f"{UNATTENDED} --new-keys {options}", cause)
 
 
 # Which servers are erased
@@ -96,7 +98,7 @@ def test_an_unready_node_only_leaves_dns(prod: FakeProduction) -> None:
 
 def test_an_unreachable_cluster_is_not_treated_as_lost(prod: FakeProduction) -> None:
     prod.crash(*NODES)
-    assert prod.refuses(UNATTENDED)
+    prod.refuses(UNATTENDED, "no API server is reachable")
 
 
 def test_a_lost_quorum_recreates_the_cluster_with_its_keys(prod: FakeProduction) -> None:
@@ -144,7 +146,7 @@ def test_a_lost_state_adopts_and_reinstalls_only_this_stacks_servers(prod: FakeP
     ]
     prod.pulumi.declared = [entry | {"outputs": {}} for entry in prod.pulumi.declared]
     prod.pulumi.resources = []
-    assert prod.refuses("rebuild --yes")
+    prod.refuses("rebuild --yes", "pass --yes and --stack")
 
     assert prod.ops(UNATTENDED) == 0
 
@@ -159,7 +161,7 @@ def test_a_tag_that_a_thief_could_have_moved_is_not_trusted(
     prod: FakeProduction, option: str
 ) -> None:
     prod.pulumi.resources = []
-    assert prod.refuses(f"{UNATTENDED} {option}"), "there is no checkout to build from"
+    prod.refuses(f"{UNATTENDED} {option}", "honeydue:app.path")
 
 
 # Consent
@@ -192,7 +194,7 @@ def test_a_replacement_is_not_ordered_without_consent(
     prod: FakeProduction, typed: list[str] | None
 ) -> None:
     prod.lose("honeydue-2")
-    assert prod.refuses("rebuild", typed)
+    prod.refuses("rebuild", DECLINED if typed else "without a terminal", typed)
 
 
 @pytest.mark.parametrize(
@@ -212,29 +214,39 @@ def test_consent_ends_if_production_changes_during_the_prompt(
 # Preconditions
 
 
-@pytest.mark.parametrize("host", [HETZNER, CLOUDFLARE, K3S_SITE, REGISTRY])
-def test_nothing_is_erased_while_a_vendor_is_unreachable(prod: FakeProduction, host: str) -> None:
+@pytest.mark.parametrize(
+    ("host", "check"),
+    [
+        (HETZNER, "Hetzner"),
+        (CLOUDFLARE, "Cloudflare"),
+        (K3S_SITE, "downloads"),
+        (REGISTRY, "images"),
+    ],
+)
+def test_nothing_is_erased_while_a_vendor_is_unreachable(
+    prod: FakeProduction, host: str, check: str
+) -> None:
     del prod.network.apps[host]
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, f"failed: {check}")
 
 
 @pytest.mark.parametrize(
-    "change",
+    ("change", "cause"),
     [
-        {"honeydue:k3s": f"v1.36.5+k3s1@sha256:{'0' * 64}"},
-        {"honeydue:cluster.nodes[0].serverType": "cx43"},
+        ({"honeydue:k3s": f"v1.36.5+k3s1@sha256:{'0' * 64}"}, "failed: downloads"),
+        ({"honeydue:cluster.nodes[0].serverType": "cx43"}, "restore its current values"),
     ],
 )
 def test_nothing_is_erased_for_settings_that_cannot_be_applied(
-    prod: FakeProduction, change: dict[str, str]
+    prod: FakeProduction, change: dict[str, str], cause: str
 ) -> None:
     prod.edit(change)
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, cause)
 
 
 def test_nothing_is_erased_with_a_read_only_token(prod: FakeProduction) -> None:
     inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, "Read & Write")
 
 
 def test_nothing_is_erased_for_a_k3s_that_is_too_old(
@@ -242,56 +254,55 @@ def test_nothing_is_erased_for_a_k3s_that_is_too_old(
 ) -> None:
     monkeypatch.setitem(RELEASES, "v1.36.2+k3s1", "0" * 64)
     prod.edit({"honeydue:k3s": f"v1.36.2+k3s1@sha256:{'0' * 64}"})
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, "failed: cluster")
 
 
 def test_nothing_is_erased_if_an_image_is_missing_and_cannot_be_built(prod: FakeProduction) -> None:
     (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, "honeydue:app.path")
 
 
 def test_the_servers_keep_running_if_a_build_fails(prod: FakeProduction) -> None:
     (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
     prod.install_tool("git", '[ "$3" = cat-file ]')  # It passes the preflight, and nothing else.
     prod.install_tool("docker", "")
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, "an image build failed")
 
 
 def test_a_dangerous_release_needs_its_own_consent(prod: FakeProduction) -> None:
     prod.edit({"honeydue:services.api.hosts": ["other"]})
     prod.network.apps["other.myhoneydue.com"] = prod.network.apps[HOST]
-    assert reinstall_is_blocked(prod, "--from-file")
+    refuses_to_reinstall(prod, f"{HOST} will be removed", "--from-file")
 
 
 def test_a_token_for_an_empty_project_orders_no_second_cluster(prod: FakeProduction) -> None:
     prod.lose(*NODES)
     with prod.clouds.hetzner.store.transaction() as state:
         state["networks"].clear()
-    assert prod.refuses(UNATTENDED)
+    prod.refuses(UNATTENDED, "not found at Hetzner")
 
 
 def test_nothing_is_erased_beside_another_command(prod: FakeProduction) -> None:
     prod.pulumi.lock = "anna@laptop (pid 1)"
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, "has locked the stack")
     prod.pulumi.lock = ""
     prod.hold_lock()
-    assert reinstall_is_blocked(prod)
+    refuses_to_reinstall(prod, LOCKED)
 
 
 def test_a_rebuild_does_not_interfere_with_node_maintenance(prod: FakeProduction) -> None:
     prod.add_config_map("node-maintenance", {"verb": "restart", "honeydue-1": "reboot 1"})
-    assert prod.refuses(UNATTENDED)
+    prod.refuses(UNATTENDED, "`ops nodes restart` started")
 
 
 def test_a_rebuild_that_keeps_the_cluster_breaks_no_lock_with_yes(prod: FakeProduction) -> None:
     prod.hold_lock()
-    assert prod.refuses(UNATTENDED)
+    prod.refuses(UNATTENDED, LOCKED)
 
 
 def test_a_server_that_left_the_stack_file_is_not_deleted_unasked(prod: FakeProduction) -> None:
     prod.edit({"honeydue:cluster.nodes": [{"name": "honeydue-1"}]})
-    assert prod.refuses(UNATTENDED)
-    assert "honeydue-3 will be deleted" in prod.output
+    prod.refuses(UNATTENDED, "honeydue-3 will be deleted")
 
 
 def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_down(
@@ -302,7 +313,7 @@ def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_
     prod.edit({"honeydue:database": login | {"backups": backups}})
     prod.pulumi.resources = []
 
-    assert prod.refuses(UNATTENDED)
+    prod.refuses(UNATTENDED, "bucket is unreachable")
 
     assert "production is serving" in prod.output
     assert f"HONEYDUE_NO_BACKUP=1 ops {UNATTENDED}" in prod.output
@@ -313,8 +324,7 @@ def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_
 def test_a_dry_run_reports_every_obstacle(prod: FakeProduction) -> None:
     del prod.network.apps[K3S_SITE], prod.network.apps[REGISTRY]
     inject(prod.clouds.hetzner, Fault("status", "POST", status=403, code="forbidden"))
-    assert prod.refuses("rebuild --dry-run --yes")
-    assert "failed: Hetzner, downloads, images" in prod.output
+    prod.refuses("rebuild --dry-run --yes", "failed: Hetzner, downloads, images")
 
 
 def test_a_server_is_replaced_with_only_the_two_vendors(prod: FakeProduction) -> None:
@@ -371,7 +381,7 @@ def test_two_unreachable_nodes_leave_dns_without_a_quorum(prod: FakeProduction) 
     prod.crash("honeydue-1", "honeydue-2")
     prod.cluster.health["honeydue-3"] = Response(500, "[-]etcd failed")
     assert fixes(prod) == ["ops rebuild"]
-    assert prod.refuses("rebuild --dry-run --yes")
+    prod.refuses("rebuild --dry-run --yes", "failed: cluster")
 
     assert prod.ops(UNATTENDED) == 4
 
@@ -491,7 +501,7 @@ def sold_out(prod: FakeProduction) -> FakeProduction:
 def test_a_blocked_rebuild_changes_no_dns_without_consent(
     sold_out: FakeProduction, options: str, typed: list[str] | None
 ) -> None:
-    assert sold_out.refuses(f"rebuild {options}", typed)
+    sold_out.refuses(f"rebuild {options}", "failed: capacity", typed)
 
 
 def test_a_blocked_rebuild_removes_only_the_lost_node(sold_out: FakeProduction) -> None:
@@ -515,7 +525,7 @@ def test_a_blocked_rebuild_starts_no_server_of_a_cluster_that_it_would_discard(
 
 def test_dns_is_not_emptied_if_every_server_is_lost(sold_out: FakeProduction) -> None:
     sold_out.lose("honeydue-1", "honeydue-3")
-    assert sold_out.refuses(UNATTENDED)
+    sold_out.refuses(UNATTENDED, "failed: capacity")
 
 
 @pytest.mark.parametrize(
@@ -559,7 +569,7 @@ def test_only_the_addresses_of_a_relocated_node_are_released(prod: FakeProductio
 def test_no_address_is_released_while_dns_cannot_follow(prod: FakeProduction) -> None:
     prod.lose("honeydue-2")
     del prod.network.apps[CLOUDFLARE]
-    assert prod.refuses("rebuild --yes --location fsn1")
+    prod.refuses("rebuild --yes --location fsn1", "failed: Cloudflare")
 
 
 def test_a_rebuild_restores_the_deployed_release_and_keeps_the_operators_edits(
@@ -580,7 +590,7 @@ def test_a_rebuild_restores_the_deployed_release_and_keeps_the_operators_edits(
 
 def test_the_firewall_admits_a_new_machine_only_after_consent(prod: FakeProduction) -> None:
     prod.change_address("192.0.2.9")
-    assert prod.refuses("rebuild", ["n"])
+    prod.refuses("rebuild", DECLINED, ["n"])
 
     assert prod.ops("rebuild --yes") == 0
 

@@ -60,4 +60,4 @@ def test_a_repair_replaces_a_server_only_with_its_own_consent(prod: FakeProducti
 
 def test_a_repair_leaves_a_lost_cluster_to_the_rebuild(prod: FakeProduction) -> None:
     prod.lose(*NODES)
-    assert prod.refuses("repair --yes")
+    prod.refuses("repair --yes", "cannot recover this cluster")

@@ -47,5 +47,5 @@ def test_a_service_that_would_get_no_new_pods_is_refused(
 def test_no_pod_is_replaced_beside_another_command(prod: FakeProduction) -> None:
     prod.cluster.others["deployments/api"] = {"metadata": {"name": "api"}, "spec": {"replicas": 1}}
     prod.pulumi.lock = "anna@laptop (pid 1)"
-    assert prod.refuses("restart api")
+    prod.refuses("restart api", "has locked the stack")
     assert prod.cluster.requests == []

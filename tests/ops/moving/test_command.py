@@ -20,7 +20,15 @@ from ops.moving import command, progress
 from ops.release.apply import Outcome
 from tests.ops.moving.two_clusters import ADMIN, APEX, OLD_ADDRESS, Killed, TwoClusters
 from tests.support import releases
-from tests.support.fake_production import CONFIG, HOST, NODES, SERVER, FakeProduction
+from tests.support.fake_production import (
+    CONFIG,
+    DECLINED,
+    HOST,
+    LOCKED,
+    NODES,
+    SERVER,
+    FakeProduction,
+)
 from tests.support.fake_pulumi import secure
 from tests.support.redis import LocalRedis
 
@@ -87,9 +95,9 @@ def test_a_repeated_move_does_not_restore_sessions_that_have_ended(
 def test_nothing_moves_without_consent_and_no_worker_moves_beside_another_command(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:
-    assert prod.refuses("move --back", ["n"])
+    prod.refuses("move --back", DECLINED, ["n"])
     prod.hold_lock()
-    assert prod.refuses("move --yes")
+    prod.refuses("move --yes", LOCKED)
     assert moved.steps == []
     assert prod.ops("move --back --yes") == Outcome.FAILED
     assert (moved.serving, moved.working) == ({"old"}, {"new"})
@@ -99,8 +107,8 @@ def test_the_old_redis_data_is_not_abandoned_unasked(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:
     moved.old.lose()
-    assert prod.refuses("move --yes")
-    assert prod.refuses("move --back", ["n"])
+    prod.refuses("move --yes", "--old-is-lost")
+    prod.refuses("move --back", DECLINED, ["n"])
     assert f"old-{HOST}: 522" in prod.output
 
 
@@ -108,7 +116,7 @@ def test_users_are_not_moved_to_a_cluster_that_cannot_serve_them(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:
     moved.new.scale("api", 0)
-    assert prod.refuses("move --yes")
+    prod.refuses("move --yes", "api has 0 of 0 pods ready")
     assert moved.steps == []
 
 
@@ -150,8 +158,7 @@ def test_a_required_path_that_fails_or_cannot_be_checked_needs_to_be_accepted(
     clusters.new.paths["/database"] = status
     if flags:
         clusters.old.lose()
-    assert prod.refuses(f"move --yes {flags}")
-    assert f"{HOST}/database" in prod.output
+    prod.refuses(f"move --yes {flags}", f"{HOST}/database")
     assert "--back" not in prod.output
     prod.ops(f"{suggested(prod, '--accept')} --yes")
     assert clusters.serving == {"new"}
@@ -164,7 +171,7 @@ def test_a_required_path_needs_a_streak_and_only_its_own_hosts_get_the_login(
     monkeypatch.setattr(streak, "REQUESTS_PER_SECOND", 1000)
     require(prod, {"path": "/me", "login": True})
     prod.edit({"honeydue:smokeTestHeader": secure("Authorization: Token walnut")})
-    assert prod.refuses("move", ["n"])
+    prod.refuses("move", DECLINED, ["n"])
     requests = clusters.old.requests + clusters.new.requests
     logins = [r.host + r.path for r in requests if "Authorization" in r.headers]
     assert set(logins) == {f"standby-{HOST}/me", f"standby.{APEX}/me"}
@@ -288,7 +295,7 @@ def test_moving_back_warns_of_later_migrations_and_changed_secrets(prod: FakePro
     for config, expected in ((first, []), (second, ["revision 2", "secrets.STRIPE_KEY"])):
         production = production.run(production.plan(config))
         prod.set_history(production.history)
-        assert prod.refuses("move --back", ["n"])
+        prod.refuses("move --back", DECLINED, ["n"])
         assert re.findall(r"revision \d|secrets\.\w+", prod.output) == expected
 
 

@@ -6,7 +6,12 @@ import pytest
 
 from honeydue.release.run.inputs import Request
 from ops.release.preview import losses, show_preview
-from tests.support.fake_production import PRIMARY_IP, RECORD, SERVER, FakeProduction
+from tests.support.fake_production import (
+    PRIMARY_IP,
+    RECORD,
+    SERVER,
+    FakeProduction,
+)
 
 
 @pytest.mark.parametrize(
@@ -31,4 +36,4 @@ def test_losing_a_cloud_resource_or_a_key_is_dangerous(
 
 def test_yes_alone_deploys_no_plan_that_deletes_a_server(prod: FakeProduction) -> None:
     prod.pulumi.steps = [("delete", SERVER, "honeydue-3")]
-    assert prod.refuses("deploy --settings-only --yes")
+    prod.refuses("deploy --settings-only --yes", "honeydue-3 will be deleted")

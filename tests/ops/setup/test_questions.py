@@ -48,4 +48,4 @@ def test_init_encrypts_every_secret_and_a_second_run_changes_nothing(
     assert not prod.plaintext(PULL_TOKEN, database, access_key, secret_key, generated)
     assert not prod.plaintext(urgent, warning)
     assert prod.setting("honeydue:operator") == CONFIG["honeydue:operator"]
-    assert not prod.refuses("init")
+    assert prod.changes_nothing("init") == 0

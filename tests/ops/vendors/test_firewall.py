@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from ops.vendors.firewall import undeclared_rules
-from tests.support.fake_production import LABELS, OWN_ADDRESS, FakeProduction
+from tests.support.fake_production import DECLINED, LABELS, OWN_ADDRESS, FakeProduction
 
 
 def test_one_address_is_added_for_one_port_and_the_other_rules_are_kept(
     prod: FakeProduction,
 ) -> None:
     before = prod.all("firewalls")["honeydue"]["rules"]
-    assert prod.refuses("allow-ip 192.0.2.9", ["n"])
+    prod.refuses("allow-ip 192.0.2.9", DECLINED, ["n"])
 
     for _ in range(2):
         assert prod.ops("allow-ip 192.0.2.9 --yes") == 0
@@ -32,10 +32,11 @@ def test_another_stacks_firewall_with_the_same_name_is_unchanged(prod: FakeProdu
 
 
 def test_yes_does_not_admit_the_address_of_a_ci_runner(prod: FakeProduction) -> None:
+    prod.deploy("bbbbbbb", "aaaaaaa")
     prod.change_address("192.0.2.9")
 
-    assert prod.refuses("rollback --yes")
-    assert prod.refuses("rollback --yes", ["n"])
+    prod.refuses("rollback --yes", "the firewall does not allow")
+    prod.refuses("rollback --yes", "the firewall does not allow", ["n"])
 
 
 def test_status_reports_an_address_that_has_left_only_the_stack_file(prod: FakeProduction) -> None:
