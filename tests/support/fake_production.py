@@ -31,7 +31,7 @@ from honeydue.clients.https import trusted_cas
 from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.config import changes
 from honeydue.config.versions import NODE_IMAGE
-from honeydue.k3s.releases import CARRIED
+from honeydue.k3s.releases import CARRIED, K3s
 from honeydue.release.history import store
 from honeydue.release.history.history import History
 from ops import cli
@@ -268,6 +268,17 @@ def _base_resources() -> list[Resource]:
     ]
 
 
+def user_data(name: str, k3s: K3s = CARRIED) -> str:
+    return f"the keys of {name}, and K3s {k3s}"
+
+
+def _planned_outputs(config: dict[str, Any]) -> dict[str, Any]:
+    k3s = K3s.read(config["honeydue:k3s"])
+    names = [entry["name"] for entry in config["honeydue:cluster"]["nodes"]]
+    outputs = {"userData": {name: secret(user_data(name, k3s)) for name in names}}
+    return {urn("honeydue:hetzner:Servers", "nodes"): outputs}
+
+
 class _Terminal(io.StringIO):
     """Standard input that is a terminal. `meanwhile` runs while the first prompt waits."""
 
@@ -309,6 +320,7 @@ class FakeProduction:
         self.cluster.others["namespaces/honeydue"] = {"metadata": {"name": "honeydue"}}
         self.cluster.own_the_clock(monkeypatch)
         self.pulumi.exists = self._exists
+        self.pulumi.planned_outputs = _planned_outputs
         self.pulumi.during_update = self._recover
         self.pulumi.install(monkeypatch, self.folder / "bin")
         self.network = FakeNetwork()

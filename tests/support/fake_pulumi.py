@@ -123,6 +123,8 @@ class FakePulumi:
     pending: list[dict[str, Any]] = field(default_factory=list)
     declared: list[Resource] = field(default_factory=list)
     """The resources of the program. A preview plans to create those that are not in the state."""
+    planned_outputs: Callable[[dict[str, Any]], dict[str, Any]] = lambda _: {}
+    """Returns the outputs that the program computes from this config, by their component's URN."""
     steps: list[tuple[str, str, str]] = field(default_factory=list)
     """Other steps that a preview reports, as (operation, type, name)."""
     lock: str = ""
@@ -255,6 +257,9 @@ class FakePulumi:
             for entry in self.declared
         }
         if "plan" in options:
+            config = read_config(Path(options["config_file"]))
+            for component, outputs in self.planned_outputs(config).items():
+                plans.setdefault(component, {"goal": {"inputDiff": {}}, "state": outputs})
             Path(options["plan"]).write_text(json.dumps({"resourcePlans": plans}))
         return SimpleNamespace(stdout=json.dumps({"steps": steps}))
 

@@ -14,8 +14,15 @@ from honeydue.hetzner import outage
 from honeydue.k3s.releases import CARRIED
 from honeydue.local import waiting
 from tests.support.fake_cluster import pod
-from tests.support.fake_production import DECLINED, HOST, LOCKED, NODES, REGISTRY, FakeProduction
-from tests.support.fake_pulumi import resource, secret
+from tests.support.fake_production import (
+    DECLINED,
+    HOST,
+    LOCKED,
+    NODES,
+    REGISTRY,
+    FakeProduction,
+    user_data,
+)
 
 REPLACE = "nodes replace honeydue-2 --yes"
 
@@ -24,22 +31,12 @@ def reinstalled(*names: str) -> list[tuple[str, str]]:
     return [(event, name) for name in names for event in ("stop", "erase", "start")]
 
 
-def user_data(name: str, checksum: str = CARRIED.sha256) -> str:
-    return f"the keys of {name}, and K3s {checksum}"
-
-
-def declare_servers(prod: FakeProduction, checksum: str = CARRIED.sha256) -> None:
-    outputs = {"userData": {name: secret(user_data(name, checksum)) for name in NODES}}
-    prod.pulumi.declared = [resource("honeydue:hetzner:Servers", "nodes", outputs=outputs)]
-
-
 def run_k3s(prod: FakeProduction, name: str, version: str) -> None:
     prod.cluster.listed[name]["status"]["nodeInfo"]["kubeletVersion"] = version
 
 
 @pytest.fixture(autouse=True)
 def _servers_with_pods(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> None:
-    declare_servers(prod)
     prod.cluster.pods = [pod(f"api-on-{name}", name) for name in NODES]
     monkeypatch.setattr(waiting, "POLL_SECONDS", 1000)  # Each wait checks twice, and times out.
 
@@ -94,8 +91,9 @@ def test_no_server_is_erased_that_could_not_pull_an_image(prod: FakeProduction) 
 
 
 def test_no_server_is_erased_to_install_a_k3s_that_was_not_verified(prod: FakeProduction) -> None:
-    declare_servers(prod, "0" * 64)
-    assert prod.ops(REPLACE) == 1
+    edit = {"honeydue:k3s": f"{CARRIED.version}@sha256:{0:064}"}
+    assert prod.ops("nodes replace honeydue-2", typed=["y"], meanwhile=lambda: prod.edit(edit)) == 1
+    assert "honeydue:k3s was changed" in prod.output
     assert (prod.events, prod.in_dns()) == ([], NODES)
 
 
