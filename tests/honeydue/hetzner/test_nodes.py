@@ -26,7 +26,7 @@ from honeydue.hetzner.server_plan import plan_servers, require_usable_cluster
 from tests.support import sample
 from tests.support.fake_api import FakeApi
 from tests.support.hetzner_cloud import BASE, Running
-from tests.support.recording import Recorded, record
+from tests.support.recording import Recorded, Recording, record
 from tests.support.state import entry
 from tests.support.vendor_faults import Fault, inject
 
@@ -93,7 +93,7 @@ def known(value: object) -> Any:
 
 def up(
     production: Production, state: State, operation: Operation, *, preview: bool = False
-) -> None:
+) -> Recording:
     """Declare the nodes as `__main__.py` does."""
 
     def program() -> None:
@@ -131,7 +131,7 @@ def up(
     def outputs(resource: Recorded) -> Mapping[str, Any]:
         return {"id": production.ids[resource.name]} if resource.name in NODES else {}
 
-    record(program, stack="prod", outputs=outputs, preview=preview)
+    return record(program, stack="prod", outputs=outputs, preview=preview)
 
 
 def test_rebuilding_the_cluster_powers_off_all_old_servers_before_it_erases_any(
@@ -161,7 +161,8 @@ def test_no_server_is_erased_if_one_cannot_be_powered_off(production: Production
 
 def test_replacing_one_lost_server_leaves_the_others_alone(production: Production) -> None:
     before = production.servers()
-    up(production, production.state(*NODES[:2]), REBUILD)
+    recording = up(production, production.state(*NODES[:2]), REBUILD)
+    assert {server.name for server in recording.all("Server")} == set(NODES)
     assert production.servers() == before
 
 
@@ -174,6 +175,24 @@ def test_no_preview_and_no_command_except_a_rebuild_resumes_an_unfinished_rebuil
             up(production, state, operation)
     up(production, state, REBUILD, preview=True)
     assert production.servers() == before
+
+
+# --- after a refresh has dropped a lost server from the state ---
+
+
+def test_a_deploy_skips_a_lost_server_and_remembers_it_for_the_next_run(
+    production: Production,
+) -> None:
+    production.lose("honeydue-3")
+    recording = up(production, production.state(*NODES[:2]), DEPLOY)
+    assert {server.name for server in recording.all("Server")} == set(NODES[:2])
+    nodes = recording.one(outage.NODES)
+    assert recording.component_outputs[nodes.urn] == {"joined": production.ids}
+
+
+def test_a_deploy_leaves_a_lost_majority_to_the_rebuild(production: Production) -> None:
+    with pytest.raises(NodeError, match=r"quorum.*honeydue-2, honeydue-3"):
+        up(production, production.state("honeydue-1"), DEPLOY)
 
 
 # --- removing the node of a lost server ---

@@ -1,18 +1,15 @@
-"""Test repair during a resource replacement, which tests/support/lab.py cannot reproduce."""
+"""Test what `ops repair` does to the state, and when it runs an update."""
 
 from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
-from honeydue.errors import OpsError
+from honeydue.hetzner import outage
 from honeydue.release.history import store
-from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
 from ops.vendors.state import put
-from tests.support.fake_production import NODES, FakeProduction
-from tests.support.minimal_stack import Production
+from tests.support import releases
+from tests.support.fake_production import CONFIG, NODES, RECORD, FakeProduction
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 
@@ -32,10 +29,9 @@ def test_replaced_resource_is_marked_for_deletion_in_the_state() -> None:
     assert (old["id"], old["delete"]) == ("6", True)
 
 
-def test_traffic_is_not_routed_to_a_node_being_replaced(production: Production) -> None:
-    production.maintain("replace honeydue-2")
-    with pytest.raises(OpsError, match="first: ops nodes replace honeydue-2"):
-        repair(production.stack, yes=True)
+def test_traffic_is_not_routed_to_a_node_being_replaced(prod: FakeProduction) -> None:
+    prod.add_config_map("node-maintenance", {"verb": "replace honeydue-2"})
+    prod.refuses("repair --yes", "first: ops nodes replace honeydue-2")
 
 
 def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
@@ -61,3 +57,22 @@ def test_a_repair_replaces_a_server_only_with_its_own_consent(prod: FakeProducti
 def test_a_repair_leaves_a_lost_cluster_to_the_rebuild(prod: FakeProduction) -> None:
     prod.lose(*NODES)
     prod.refuses("repair --yes", "cannot recover this cluster")
+
+
+def test_after_a_failed_first_up_only_the_state_is_repaired(prod: FakeProduction) -> None:
+    """One server's order failed after Hetzner had accepted it, and another's response was lost."""
+    empty = releases.Production()
+    prod.set_history(empty.run(empty.plan(CONFIG), "times out").history)
+    prod.pulumi.resources[0]["outputs"] = {}
+    prod.pulumi.forget(outage.NODES, RECORD, "kubernetes:", "command:")
+    prod.crash(*NODES)
+    prod.lose("honeydue-2")
+    prod.interrupt(prod.pulumi.named("honeydue-3"))
+    servers = prod.all("servers")
+
+    assert prod.ops("repair") == 0
+
+    ids = [entry["id"] for entry in prod.pulumi.resources if entry["type"].endswith(":Server")]
+    assert ids == [str(servers[name]["id"]) for name in ("honeydue-1", "honeydue-3")]
+    assert (prod.pulumi.pending, prod.pulumi.updates, prod.all("servers")) == ([], [], servers)
+    assert f"pulumi -C {prod.folder} up" in prod.output

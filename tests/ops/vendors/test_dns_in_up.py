@@ -30,6 +30,13 @@ def test_an_unready_node_leaves_dns_unless_cloudflare_is_down(prod: FakeProducti
     assert out_of_dns(prod, "honeydue-2") == set()
 
 
+def test_a_server_that_a_refresh_has_dropped_leaves_dns_although_its_node_is_still_ready(
+    prod: FakeProduction,
+) -> None:
+    prod.pulumi.resources.remove(prod.pulumi.named("honeydue-2"))
+    assert out_of_dns(prod) == {"honeydue-2"}
+
+
 def test_dns_is_not_emptied_after_renames_in_the_dashboard(prod: FakeProduction) -> None:
     prod.park("honeydue-1", "honeydue-3")
     assert out_of_dns(prod, "honeydue-2") == set()

@@ -39,6 +39,18 @@ def test_yes_does_not_admit_the_address_of_a_ci_runner(prod: FakeProduction) -> 
     prod.refuses("rollback --yes", "the firewall does not allow", ["n"])
 
 
+def test_a_command_continues_once_the_operator_admits_a_new_home_address(
+    prod: FakeProduction,
+) -> None:
+    prod.change_address("192.0.2.9")
+
+    assert prod.ops("nodes list", typed=["y"]) == 0
+
+    assert "honeydue-3" in prod.output
+    assert prod.all("firewalls")["honeydue"]["rules"][-1]["source_ips"] == ["192.0.2.9/32"]
+    assert prod.setting("honeydue:operator.apiCidrs") == [f"{OWN_ADDRESS}/32", "192.0.2.9/32"]
+
+
 def test_status_reports_an_address_that_has_left_only_the_stack_file(prod: FakeProduction) -> None:
     original = prod.file.read_text()
     prod.ops("allow-ip 192.0.2.9 --yes")
