@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-from types import SimpleNamespace
 from typing import Any
 
 from ops.status import usage
 from tests.support.boots import boot, k3s
+from tests.support.fake_cluster import FakeCluster
 
 GB, MIB = 10**9, 2**20
 
@@ -23,15 +23,15 @@ def summary(free: int, used: float) -> dict[str, Any]:
 
 
 def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
-    """Return the usage warnings. The worker honeydue-4 is unreachable."""
+    """Return the usage warnings for honeydue-1 and etcd."""
     size = (
         f'# …\napiserver_storage_size_bytes{{storage_cluster_id="etcd-0"}} {etcd}\n' if etcd else ""
     )
     summary = json.dumps(node) if node else ""
-    responses = {"/metrics": size, "/api/v1/nodes/honeydue-1/proxy/stats/summary": summary}
-    cluster: Any = SimpleNamespace(text=lambda path: responses.get(path, ""))
-    nodes: Any = [SimpleNamespace(name=f"honeydue-{n}", problem="") for n in (1, 4)]
-    return {finding.about: finding.cause for finding in usage.check(cluster, nodes)}
+    cluster = FakeCluster()
+    cluster.others = {"/metrics": size, "stats/summary": summary}
+    findings = usage.check(cluster, [cluster.nodes()["honeydue-1"]])
+    return {finding.about: finding.cause for finding in findings}
 
 
 def test_status_warns_of_nearly_full_disks_memory_and_etcd() -> None:
