@@ -131,6 +131,9 @@ class FakePulumi:
     """The holder of the stack's lock, such as `anna@laptop (pid 1)`."""
     running_update: str = ""
     """The user whose update is running. Pulumi Cloud reports this instead of a lock."""
+    running_since: str = "10 seconds ago"
+    history: list[automation.UpdateSummary] = field(default_factory=list)
+    """The result of `pulumi stack history`."""
     updates: list[Update] = field(default_factory=list)
     refreshed: list[str] = field(default_factory=list)
     """The types of the resources that were refreshed."""
@@ -160,7 +163,7 @@ class FakePulumi:
         monkeypatch.setattr(subprocess, "run", run)
         for name in ("preview", "up", "refresh", "cancel"):
             monkeypatch.setattr(automation.Stack, name, getattr(self, f"_{name}"))
-        monkeypatch.setattr(automation.Stack, "history", lambda *_, **__: [])
+        monkeypatch.setattr(automation.Stack, "history", lambda *_, **__: self.history)
 
     def named(self, name: str) -> Resource:
         """Return the only resource with this name, with its secrets decrypted."""
@@ -203,7 +206,7 @@ class FakePulumi:
                     self._require_no_lock()
                     self._import(stdin)
                 if self.running_update:
-                    return f"Started: 10 seconds ago\n  Requested By: {self.running_update}\n"
+                    return f"Started: {self.running_since}\n  Requested By: {self.running_update}\n"
                 return ""
         raise AssertionError(f"the fake has no command {words}")
 
@@ -290,7 +293,7 @@ class FakePulumi:
         self.resources = [entry for entry in self.resources if entry not in gone]
 
     def _cancel(self) -> None:
-        self.lock = ""
+        self.lock = self.running_update = ""
 
 
 class _CliError(Exception):

@@ -5,18 +5,15 @@ The URL of a release listed in `unhealthy` returns 503.
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 from werkzeug.wrappers import Response
 
-from honeydue.clients.kubernetes.lock import NAME
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.http import Listener
 from rehearsal.serve import GO_RUNTIME
@@ -84,15 +81,6 @@ class Production:
             else:
                 self.cluster.others[f"{kind.lower()}s/{name}"] = item
 
-    def maintain(self, command: str, minutes: float = 0, **steps: str) -> None:
-        """Simulate an unfinished `ops nodes` run that started the given minutes ago."""
-        started_at = datetime.now(UTC) - timedelta(minutes=minutes)
-        plan = {
-            "metadata": {"creationTimestamp": started_at.isoformat()},
-            "data": {"verb": command, **steps},
-        }
-        self.cluster.others["configmaps/node-maintenance"] = plan
-
     @contextmanager
     def serving(self, port: int = 0) -> Iterator[int]:
         """Serve the public URL on the given port, or on a free one."""
@@ -117,13 +105,3 @@ def environment(folder: Path, programs: Path) -> dict[str, str]:
         "XDG_STATE_HOME": str(folder / "machine"),
         **GO_RUNTIME,
     }
-
-
-def hold_lock(production: Production, **by: Any) -> None:
-    """Simulate another command that is still running."""
-    who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
-    config_map = {
-        "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
-        "data": {"by": json.dumps(who)},
-    }
-    production.cluster.others[f"configmaps/{NAME}"] = config_map

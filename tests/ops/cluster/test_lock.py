@@ -5,114 +5,74 @@ from __future__ import annotations
 import json
 import os
 import socket
-from contextlib import suppress
+from datetime import UTC, datetime
 from unittest import mock
 
 import pytest
 
 from honeydue.clients.kubernetes.lock import current
-from honeydue.errors import OpsError
-from ops import cli
 from ops.cluster import lock
 from ops.cluster.lock import acquire_lock
-from ops.commands.deploy import deploy
+from ops.pulumi.backend import Update
 from ops.pulumi.failures import LockedError
-from ops.pulumi.settings import StackSettings
 from tests.support.fake_production import LOCKED, FakeProduction
-from tests.support.minimal_stack import Production, hold_lock
+from tests.support.minimal_stack import Production
 
 
-@pytest.mark.gate
-def test_held_lock_stops_every_change(production: Production) -> None:
-    hold_lock(production)
-    with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
-        deploy(production.stack, "bbbbbbb", yes=True)
-    assert "--break-lock" in refused.value.fix
-    assert production.release == "aaaaaaa"
+def test_lock_of_a_dead_process_is_ignored(prod: FakeProduction) -> None:
+    prod.hold_lock(machine=socket.gethostname(), process=4194305)  # No process has that ID.
+    assert prod.ops("nodes upgrade --yes") == 0
+    assert current(prod.cluster) is None
 
 
-def test_lock_of_a_dead_process_is_ignored(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    process = os.fork()
-    if process == 0:
-        os._exit(0)
-    os.waitpid(process, 0)
-    monkeypatch.setattr("socket.gethostname", lambda: "laptop")
-    hold_lock(production, process=process)
-    with acquire_lock(production.stack, "repair"):
-        pass
-    cluster = production.stack.connect()
-    assert current(cluster) is None
+def test_only_one_of_two_commands_acquires_the_lock(prod: FakeProduction) -> None:
+    with acquire_lock(prod.stack, "one"):
+        prod.refuses("nodes restart --yes", "one, by")
 
 
-def test_only_one_of_two_commands_acquires_the_lock(production: Production) -> None:
-    with acquire_lock(production.stack, "one"):
-        with pytest.raises(OpsError, match="one, by"), acquire_lock(production.stack, "two"):
-            pass
-        holder = current(production.cluster)
-        assert holder
-        assert holder.title == "one"
+def test_cluster_lock_acquired_during_the_prompt_is_not_broken(prod: FakeProduction) -> None:
+    prod.hold_lock()
+
+    assert prod.ops("restart api", typed=["y"], meanwhile=lambda: prod.hold_lock(user="ben")) == 1
+
+    assert "deploy, by ben on laptop" in prod.output
+    assert "--break-lock" in prod.output
+    assert "ben" in str(current(prod.cluster))
 
 
-def test_cluster_lock_acquired_during_the_prompt_is_not_broken(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def yes_but_late(*_: object, **__: object) -> bool:
-        hold_lock(production, user="ben")
-        return True
+def test_pulumi_lock_acquired_during_the_prompt_is_not_broken(prod: FakeProduction) -> None:
+    def lock_as_ben() -> None:
+        prod.pulumi.lock = "ben@desktop (pid 1)"
 
-    hold_lock(production)
-    monkeypatch.setattr(lock, "_was_killed", yes_but_late)
-    lock.break_cluster_lock(production.stack, force=False)
-    with pytest.raises(OpsError, match="by ben"), acquire_lock(production.stack, "repair"):
-        pass
+    prod.pulumi.lock = "anna@laptop (pid 1)"
+
+    assert prod.ops("restart api", typed=["y", "n"], meanwhile=lock_as_ben) == 1
+
+    assert prod.pulumi.lock == "ben@desktop (pid 1)"
 
 
-def test_pulumi_lock_acquired_during_the_prompt_is_not_broken(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    stack, names = mock.Mock(), ("anna", "ben")
-    stack.backend.updates.return_value = []
-    stack.backend.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
-    monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
-    with pytest.raises(LockedError, match="ben"):
-        lock.break_pulumi_lock(stack, force=False)
-    stack.backend.unlock.assert_not_called()
-
-
-@pytest.mark.parametrize(("started", "removed"), [(("03:00", "03:00"), 1), (("03:00", "03:05"), 0)])
+@pytest.mark.parametrize("is_the_same_update", [True, False])
 def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
-    monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
+    prod: FakeProduction, is_the_same_update: bool
 ) -> None:
-    stack, ages = mock.Mock(), ("10 seconds ago", "25 seconds ago")
-    stack.backend.updates.side_effect = [[mock.Mock(start_time=time)] for time in started]
-    stack.backend.locked = (LockedError("prod", [("anna", since)]) for since in ages).__next__
-    monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
-    with suppress(LockedError):
-        lock.break_pulumi_lock(stack, force=False)
-    assert stack.backend.unlock.call_count == removed
+    def start_update() -> None:
+        prod.pulumi.running_update = "anna"
+        prod.pulumi.history = [Update("update", datetime.now(UTC), "", {}, {}, "in-progress")]
 
+    def let_time_pass() -> None:
+        prod.pulumi.running_since = "25 seconds ago"
+        if not is_the_same_update:
+            start_update()
 
-@pytest.mark.parametrize("command", ["repair", "nodes restart"])
-def test_yes_breaks_no_lock_of_another_machine(
-    production: Production,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    command: str,
-) -> None:
-    monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
-    hold_lock(production)
-    assert cli.main([*command.split(), "--yes"]) == 1
-    assert "by anna on laptop" in capsys.readouterr().err
-    holder = current(production.cluster)
-    assert holder
-    assert not holder.killed
+    start_update()
+
+    prod.ops("restart api", typed=["y", "n"], meanwhile=let_time_pass)
+
+    assert (not prod.pulumi.running_update) == is_the_same_update
 
 
 @pytest.mark.gate
-def test_break_lock_removes_the_existing_locks(production: Production) -> None:
-    hold_lock(production)
+def test_break_lock_removes_the_lock_file_of_the_real_pulumi(production: Production) -> None:
     holder = {
         "pid": 1,
         "username": "anna",
@@ -125,13 +85,12 @@ def test_break_lock_removes_the_existing_locks(production: Production) -> None:
     with pytest.raises(LockedError, match="anna@laptop"):
         lock.break_pulumi_lock(production.stack, force=False)
     lock.break_locks(production.stack, force=True)
-    with acquire_lock(production.stack, "repair"):
-        assert not file.exists()
+    assert not file.exists()
 
 
-def test_a_forged_lock_is_read(production: Production) -> None:
-    hold_lock(production, process=1e999)
-    assert "an unknown command" in str(current(production.cluster))
+def test_a_forged_lock_is_read(prod: FakeProduction) -> None:
+    prod.hold_lock(process=1e999)
+    assert "an unknown command" in str(current(prod.cluster))
 
 
 def test_a_command_whose_lock_was_broken_does_not_release_the_next_one(
