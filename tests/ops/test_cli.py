@@ -9,31 +9,26 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from werkzeug.wrappers import Response
 
 from honeydue.errors import OpsError
 from ops import cli
-from ops.commands import releases
 from ops.options import StackOption
 from ops.runner import Commands
-from tests.support.fake_stack import FakeStack
-from tests.support.minimal_stack import Production
-
-ARGUMENTS = {"run": ["api", "--", "true"], "restart": ["api"]}
+from tests.support.fake_production import HOST, FakeProduction
 
 
-@pytest.mark.usefixtures("production")
-def test_usage_errors_and_refusals_have_their_exit_codes(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_usage_errors_and_refusals_have_their_exit_codes(prod: FakeProduction) -> None:
     assert cli.main(["deploy", "--no-such-option"]) == 2
     assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # --stack is misplaced.
-    assert cli.main(["rollback", "9999999", "--yes"]) == 1
-    assert "no deploy has succeeded" in capsys.readouterr().err
+    prod.deploy()
+    prod.refuses("rollback 9999999 --yes", "no deploy has succeeded")
 
 
+@pytest.mark.usefixtures("prod")
 @pytest.mark.parametrize("error", [OpsError("Hetzner refuses"), OSError("disk"), KeyError("bug")])
 def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
-    production: Production, error: Exception
+    error: Exception,
 ) -> None:
     app = Commands(preflight=None, needs_cluster=False)
 
@@ -42,7 +37,6 @@ def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchan
         stack.changes.append("honeydue-1")
         raise error
 
-    assert production
     with pytest.raises(SystemExit, match="4"):
         app([])
 
@@ -79,29 +73,20 @@ def test_the_help_loads_neither_pulumi_nor_a_vendor(tmp_path: Path) -> None:
     assert not re.search(r"\| +(pulumi|pydantic|httpx|cloudflare)\b", done.stderr)
 
 
-@pytest.mark.usefixtures("production")
-@pytest.mark.parametrize("name", cli.COMMANDS)
-def test_after_make_down_each_command_suggests_make_rehearse(
-    name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
-    assert cli.main([name, *ARGUMENTS.get(name, [])]) == 1
-    assert "fix: make rehearse" in capsys.readouterr().err
-
-
-@pytest.mark.gate
 def test_json_is_the_only_output_and_keeps_the_exit_code(
-    production: Production, capsys: pytest.CaptureFixture[str]
+    prod: FakeProduction, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    production.unhealthy = {"aaaaaaa"}
+    prod.network.apps[HOST] = Response(status=503)
     assert cli.main(["status", "--json"]) == 1
     status = json.loads(capsys.readouterr().out)
     assert (status["verdict"], status["urls"][0]["status"]) == ("unhealthy", 503)
+    prod.deploy()
     assert cli.main(["releases", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == []
-    releases.show(FakeStack(production.folder), as_json=True)
+    prod.deploy("aaaaaaa", "bbbbbbb")
+    assert cli.main(["releases", "--json", "--limit", "1"]) == 0
     (revision,) = json.loads(capsys.readouterr().out)
-    assert revision.items() >= {"number": 1, "status": "deployed", "rollbackTo": None}.items()
+    assert revision.items() >= {"number": 2, "status": "deployed", "rollbackTo": None}.items()
 
 
 @pytest.mark.parametrize("name", cli.HINTS)

@@ -153,6 +153,8 @@ class FakeCluster(Cluster):
     def _response_for(self, own: Response, method: str, where: str, body: Any) -> Response:
         if where.startswith("/readyz") or not own.ok:
             return own
+        if method == "PUT" and "dryRun=All" in where:
+            return _ok(**body)
         if method != "GET":
             self.requests.append((method, where, body))
         url = urlsplit(where)

@@ -305,6 +305,7 @@ class FakeProduction:
 
     def __init__(self, folder: Path, clouds: FakeClouds, monkeypatch: pytest.MonkeyPatch) -> None:
         self.folder = folder
+        self.registry = folder / ".registry"  # Hidden, so that it is not a part of the program.
         self.clouds = clouds
         self.pulumi = FakePulumi(json.loads(json.dumps(clouds.resources)))
         self.events: list[tuple[str, str]] = []
@@ -329,7 +330,7 @@ class FakeProduction:
             K3S_SITE: self.clouds.hetzner.wsgi_app,
             CLOUDFLARE: self.clouds.cloudflare.wsgi_app,
             "cloudflare.com": self.clouds.cloudflare.wsgi_app,
-            REGISTRY: FakeRegistry(self.folder / "registry", takes_passwords=True).wsgi_app,
+            REGISTRY: FakeRegistry(self.registry, takes_passwords=True).wsgi_app,
             HOST: Response("healthy"),
         }
         self.network.kubernetes = self.cluster.respond
@@ -402,8 +403,8 @@ class FakeProduction:
         return changes.value(read_config(self.file), path)
 
     def edit(self, change: dict[str, Any]) -> None:
-        """Change settings in the stack file. No command may have written it yet."""
-        document = json.loads(self.file.read_text())
+        """Change settings in the stack file. None removes one."""
+        document = yaml.safe_load(self.file.read_text())
         document["config"] = with_settings(document["config"], change)
         self.file.write_text(json.dumps(document))
 
@@ -421,10 +422,11 @@ class FakeProduction:
         """
         strangers = self._strangers()
         stdin = io.StringIO("\n".join(piped)) if typed is None else _Terminal(typed, meanwhile)
-        output = io.StringIO()
+        written = io.BytesIO()
+        output = io.TextIOWrapper(written, "utf-8", write_through=True)
         with mock.patch.multiple(sys, stdin=stdin, stdout=output, stderr=output):
             code = cli.main(command.split())
-        self.output = output.getvalue()
+        self.output = written.getvalue().decode()
         print(self.output)
         assert code != 2, "the command line is invalid"
         assert "Traceback" not in self.output
@@ -493,10 +495,11 @@ class FakeProduction:
     def set_history(self, history: History) -> None:
         self.pulumi.forget(store.ARCHIVE, store.STASH)
         self.pulumi.resources += _history_resources(history)
-        (self.folder / "registry/honeydue-api").mkdir(parents=True, exist_ok=True)
         for release in history.releases.values():
-            (digest,) = release.digests.values()
-            (self.folder / "registry/honeydue-api" / release.commit).write_text(digest)
+            for name, commit in release.commits.items():
+                repository = self.registry / f"honeydue-{name}"
+                repository.mkdir(parents=True, exist_ok=True)
+                (repository / commit).write_text(release.images[name])
 
     def keep_managers(self, *managers: str) -> None:
         """Turn the other nodes into agents, in the stack's kubeconfig and in the cluster."""

@@ -26,6 +26,7 @@ from pulumi.automation import events
 from honeydue.config import operation
 from honeydue.errors import OpsError
 from honeydue.release.run.inputs import Request
+from honeydue.release.run.inspection import Inspection
 
 Resource = dict[str, Any]
 
@@ -90,7 +91,7 @@ def read_config(file: Path) -> dict[str, Any]:
 
 
 def with_settings(config: Mapping[str, Any], change: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of the config with these paths set, as by `pulumi config set --path`."""
+    """Return a copy of the config after `pulumi config set --path`, or `rm` for None."""
     result = copy.deepcopy(dict(config))
     for path, value in change.items():
         *parents, last = (
@@ -100,11 +101,16 @@ def with_settings(config: Mapping[str, Any], change: Mapping[str, Any]) -> dict[
         for key in parents:
             section = section[key] if isinstance(key, int) else section.setdefault(key, {})
         section[last] = value
+        if value is None:
+            del section[last]
     return result
 
 
 def _load(file: Path) -> dict[str, Any]:
-    return dict(yaml.load(file.read_text(), yaml.CSafeLoader))
+    try:
+        return dict(yaml.load(file.read_text(), yaml.CSafeLoader))
+    except yaml.YAMLError as error:
+        raise _CliError(error) from None
 
 
 @dataclass(frozen=True)
@@ -115,6 +121,7 @@ class Update:
     config: dict[str, Any]
     resources: list[Resource]
     exclude: list[str]
+    inspection: Inspection | None
 
 
 @dataclass
@@ -126,7 +133,7 @@ class FakePulumi:
     planned_outputs: Callable[[dict[str, Any]], dict[str, Any]] = lambda _: {}
     """Returns the outputs that the program computes from this config, by their component's URN."""
     steps: list[tuple[str, str, str]] = field(default_factory=list)
-    """Other steps that a preview reports, as (operation, type, name)."""
+    """Other steps that a preview and an update report, as (operation, type, name)."""
     lock: str = ""
     """The holder of the stack's lock, such as `anna@laptop (pid 1)`."""
     running_update: str = ""
@@ -134,6 +141,8 @@ class FakePulumi:
     running_since: str = "10 seconds ago"
     history: list[automation.UpdateSummary] = field(default_factory=list)
     """The result of `pulumi stack history`."""
+    version: str = "v3.226.0"
+    previews: int = 0
     updates: list[Update] = field(default_factory=list)
     refreshed: list[str] = field(default_factory=list)
     """The types of the resources that were refreshed."""
@@ -141,6 +150,7 @@ class FakePulumi:
     exists: Callable[[Resource], bool] = lambda _: True
     """Whether a refresh finds this resource."""
     during_update: Callable[[], object] = lambda: None
+    """Runs once the update is recorded. An OpsError fails the update."""
 
     def install(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
         """Replace Pulumi in this process. `folder` gets the binary that `ops` looks for."""
@@ -154,7 +164,7 @@ class FakePulumi:
             if words[0] != "pulumi":
                 return real_run(words, **options)
             if words[1] == "version":
-                return subprocess.CompletedProcess(words, 0, b"v3.226.0")
+                return subprocess.CompletedProcess(words, 0, self.version.encode())
             try:
                 return subprocess.CompletedProcess(words, 0, self._cli(words, options["input"]), "")
             except _CliError as error:
@@ -245,9 +255,8 @@ class FakePulumi:
 
     def _preview(self, *, program: Callable[[], None], on_event: Any, **options: Any) -> Any:
         program()
-        for op, type_, name in self.steps:
-            step = {"op": op, "type": type_, "urn": urn(type_, name), "provider": ""}
-            on_event(_event(resourcePreEvent={"metadata": step}))
+        self.previews += 1
+        self._report_steps(on_event)
         known = {entry["urn"] for entry in self.resources if not entry.get("pendingReplacement")}
         steps = [
             {"op": "same" if entry["urn"] in known else "create", "urn": entry["urn"]}
@@ -270,21 +279,28 @@ class FakePulumi:
         assert not self.lock, "Pulumi would refuse this update"
         try:
             program()
+            self._record(REQUESTS.pop(), options)
+            self._report_steps(on_event)
+            self.during_update()
         except OpsError as error:
             failure = {"message": str(error), "severity": "error", "color": "never"}
             on_event(_event(diagnosticEvent=failure))
             raise automation.CommandError(automation.CommandResult("", "", 255)) from None
-        config = read_config(Path(options["config_file"]))
-        resources = copy.deepcopy(self.resources)
-        self.updates.append(
-            Update(
-                REQUESTS.pop().operation or operation.Deploy(),
-                config,
-                resources,
-                options["exclude"],
-            )
+
+    def _record(self, request: Request, options: dict[str, Any]) -> None:
+        update = Update(
+            request.operation or operation.Deploy(),
+            read_config(Path(options["config_file"])),
+            copy.deepcopy(self.resources),
+            options["exclude"],
+            request.inspection,
         )
-        self.during_update()
+        self.updates.append(update)
+
+    def _report_steps(self, on_event: Any) -> None:
+        for op, type_, name in self.steps:
+            step = {"op": op, "type": type_, "urn": urn(type_, name), "provider": ""}
+            on_event(_event(resourcePreEvent={"metadata": step}))
 
     def _refresh(self, *, target: list[str] | None, **_: Any) -> None:
         targets = [entry for entry in self.resources if not target or entry["urn"] in target]

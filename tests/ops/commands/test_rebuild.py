@@ -258,12 +258,12 @@ def test_nothing_is_erased_for_a_k3s_that_is_too_old(
 
 
 def test_nothing_is_erased_if_an_image_is_missing_and_cannot_be_built(prod: FakeProduction) -> None:
-    (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
+    (prod.registry / "honeydue-api/aaaaaaa").unlink()
     refuses_to_reinstall(prod, "honeydue:app.path")
 
 
 def test_the_servers_keep_running_if_a_build_fails(prod: FakeProduction) -> None:
-    (prod.folder / "registry/honeydue-api/aaaaaaa").unlink()
+    (prod.registry / "honeydue-api/aaaaaaa").unlink()
     prod.install_tool("git", '[ "$3" = cat-file ]')  # It passes the preflight, and nothing else.
     prod.install_tool("docker", "")
     refuses_to_reinstall(prod, "an image build failed")

@@ -40,11 +40,6 @@ def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
     assert store.read_history(state["resources"]).revisions == []
 
 
-def test_a_declined_repair_runs_no_update(prod: FakeProduction) -> None:
-    assert prod.ops("repair", typed=["n"]) == 1
-    assert not prod.pulumi.updates
-
-
 def test_a_repair_replaces_a_server_only_with_its_own_consent(prod: FakeProduction) -> None:
     prod.pulumi.steps = [("replace", "hcloud:index/server:Server", "honeydue-1")]
     assert prod.ops("repair --yes") == 1

@@ -1,4 +1,4 @@
-"""Test dropped connections and lost pods, which a rehearsal cannot produce on demand."""
+"""Test `ops run` and `ops logs`, also with dropped connections and lost pods."""
 
 from __future__ import annotations
 
@@ -14,28 +14,27 @@ from itertools import chain, repeat
 from typing import Any
 from unittest import mock
 
+import httpx2
 import pytest
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.client import NAME
+from honeydue.config.models.services import RUN
 from honeydue.errors import OpsError, UnreachableError
 from ops import cli
 from ops.cluster.container_log import ContainerLog, LogLine
-from ops.cluster.one_off import OneOff, run_once
-from ops.commands.logs import logs
+from ops.cluster.one_off import OneOff
 from ops.commands.run import pod_for
 from tests.support.declared import declared, pod, selects, workloads
-from tests.support.fake_cluster import FakeCluster, typed
 from tests.support.fake_cluster import pod as running_pod
-from tests.support.minimal_stack import Production
-
-
-def line(seconds: str, text: str) -> bytes:
-    return f"2026-12-26T03:00:{seconds}Z {text}\n".encode()
+from tests.support.fake_cluster import typed
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_workloads import OneOffPods, add_deployment, add_log, log_line
 
 
 def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
-    lines = [line("01.1", "a"), line("02.1", "b"), line("02.2", "b"), line("02.3", "c")]
+    texts = {"01.1": "a", "02.1": "b", "02.2": "b", "02.3": "c"}
+    lines = [log_line(seconds, text).encode() for seconds, text in texts.items()]
 
     def respond(where: str, **_: object) -> Iterator[bytes]:
         if "sinceTime=2026-12-26T03%3A00%3A02Z" in where:
@@ -50,28 +49,23 @@ def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
     )
     for _ in range(3):
         with suppress(UnreachableError):
-            for log_line in log.read():
-                read.append(log_line.text)
+            for line in log.read():
+                read.append(line.text)
     assert b"".join(read) == b"a\nb\nb\nc\n"
 
 
 def test_logs_are_sorted_and_masked_and_a_missing_one_is_reported(
-    production: Production, capsys: pytest.CaptureFixture[str]
+    prod: FakeProduction, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    texts = {
-        "api-1": [line("01.0", "first hunter2hunter2"), line("03.0", "third \x1b[2J")],
-        "api-pre-deploy-1": [line("02.0", "second")],
-        "worker-1": [line("02.5", "another service")],
-        "api-2": [b"failed to create fsnotify watcher\n"],
-    }
-    for name in texts:
-        pod = running_pod(name, "honeydue-1", **{"app.kubernetes.io/name": name[:-2]})
-        pod["status"]["containerStatuses"] = [{"name": "own", "state": {"running": {}}}]
-        production.cluster.pods.append(pod)
+    add_log(
+        prod, "api-1", log_line("01.0", "first hunter2hunter2"), log_line("03.0", "third \x1b[2J")
+    )
+    add_log(prod, "api-pre-deploy-1", log_line("02.0", "second"))
+    add_log(prod, "worker-1", log_line("02.5", "another service"))
+    add_log(prod, "api-2", "failed to create fsnotify watcher\n")
     data = {"TOKEN": "aHVudGVyMmh1bnRlcjI="}
-    production.objects({"kind": "Secret", "metadata": {"name": "x"}, "data": data})
-    with mock.patch.object(production.cluster, "lines", lambda url, **_: texts[url.split("/")[6]]):
-        assert cli.main(["logs", "api"]) == 1
+    prod.cluster.others["secrets/x"] = {"metadata": {"name": "x"}, "data": data}
+    assert cli.main(["logs", "api"]) == 1
     out, err = capsys.readouterr()
     assert [text.split(maxsplit=4)[4] for text in out.splitlines()] == [
         "first [secret]",
@@ -81,16 +75,39 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_reported(
     assert "Could not read the log of api-2: failed to create" in err
 
 
+def test_the_options_of_logs_select_the_lines(prod: FakeProduction) -> None:
+    add_log(prod, "api-1", log_line("01.0", "an ERROR"), log_line("02.0", "a request"))
+    (status,) = prod.cluster.pods[0]["status"]["containerStatuses"]
+    status.update(restartCount=1, lastState={"terminated": {"exitCode": 1}})
+    queries = []
+
+    def respond(request: httpx2.Request) -> httpx2.Response:
+        if request.url.path.endswith("/log"):
+            queries.append(request.url.params)
+        return prod.cluster.respond(request)
+
+    prod.network.kubernetes = respond
+
+    assert prod.ops("logs api --previous --since 2026-12-26T02:00Z --grep error") == 0
+
+    (query,) = queries
+    assert (query["previous"], query["sinceTime"]) == ("true", "2026-12-26T02:00:00Z")
+    assert "tailLines" not in query
+    assert "an ERROR" in prod.output
+    assert "a request" not in prod.output
+
+
 def test_followed_logs_include_the_pods_of_a_rollout_and_repeat_no_line(
+    prod: FakeProduction,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    cluster, threads = FakeCluster(), set(threading.enumerate())
+    cluster, threads = prod.cluster, set(threading.enumerate())
     deadline = time.monotonic() + 120
 
     def replace_the_pod(name: str) -> None:
         new = running_pod(name, "honeydue-1", **{NAME: "api"})
         new["status"]["containerStatuses"] = [{"name": "api", "state": {"running": {}}}]
-        cluster.others[f"{name}/log"] = line("01.0", f"{name} has started").decode()
+        cluster.others[f"{name}/log"] = log_line("01.0", f"{name} has started")
         cluster.pods = [new]
 
     class Terminal(io.StringIO):
@@ -107,23 +124,42 @@ def test_followed_logs_include_the_pods_of_a_rollout_and_repeat_no_line(
 
     monkeypatch.setattr("ops.cluster.log_reader._BUFFER_SECONDS", 0.005)
     replace_the_pod("api-old")
-    with redirect_stdout(Terminal()) as terminal, pytest.raises(KeyboardInterrupt):
-        logs(mock.Mock(connect=lambda: cluster), "api", follow=True)
+    with redirect_stdout(Terminal()) as terminal:
+        assert cli.main(["logs", "api", "--follow"]) == 130
     assert re.findall(r"(\S+) has started", terminal.getvalue()) == ["api-old", "api-new"]
 
 
-def test_only_ctrl_c_and_no_deploy_or_drain_removes_a_one_off_pod() -> None:
-    cluster = FakeCluster()
-    with (
-        mock.patch.object(cluster, "find", side_effect=KeyboardInterrupt),
-        pytest.raises(KeyboardInterrupt),
-    ):
-        run_once(cluster, "api", pod_for(pod(workloads()["api"]), ["fix"]))
-    (created,) = (body for method, _, body in cluster.requests if method == "POST")
-    deleted = [where for method, where, _ in cluster.requests if method == "DELETE"]
-    assert f"/api/v1/namespaces/honeydue/pods/{created['metadata']['name']}" in deleted
+def test_run_overrides_the_entrypoint_and_passes_on_the_exit_code(prod: FakeProduction) -> None:
+    prod.refuses("run api -- fix", "has not been deployed yet")
+    add_deployment(prod, "api")
+    pods = OneOffPods(prod, code=7)
+    prod.refuses("run api", "the command is missing")
+    prod.refuses("run apu -- fix", "choose one of api")
 
-    label = created["metadata"]["labels"][NAME]
+    assert prod.ops("run api --entrypoint sh") == 7
+
+    assert pods.container["command"] == ["sh"]
+
+
+def test_ctrl_c_removes_a_one_off_pod(prod: FakeProduction) -> None:
+    add_deployment(prod, "api")
+    pods = OneOffPods(prod)
+    respond = prod.network.kubernetes
+
+    def interrupt(request: httpx2.Request) -> httpx2.Response:
+        if request.url.path.endswith("/log"):
+            raise KeyboardInterrupt
+        return respond(request)
+
+    prod.network.kubernetes = interrupt
+    assert prod.ops("run api -- fix") == 130
+    (created,) = pods.created
+    assert prod.cluster.pods == []
+    assert created["metadata"]["labels"][NAME] == f"api{RUN}"
+
+
+def test_no_deploy_or_drain_removes_a_one_off_pod() -> None:
+    label = f"api{RUN}"
     for deployment in declared().all("Deployment"):
         assert not selects(deployment.inputs["spec"]["selector"], label)
     budgets = [budget.inputs["spec"] for budget in declared().all("PodDisruptionBudget")]

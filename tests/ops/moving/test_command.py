@@ -103,6 +103,12 @@ def test_nothing_moves_without_consent_and_no_worker_moves_beside_another_comman
     assert (moved.serving, moved.working) == ({"old"}, {"new"})
 
 
+def test_break_lock_lets_the_workers_move(prod: FakeProduction, moved: TwoClusters) -> None:
+    prod.hold_lock()
+    assert prod.ops("move --back --yes --break-lock") == 0
+    assert moved.working == {"old"}
+
+
 def test_the_old_redis_data_is_not_abandoned_unasked(
     prod: FakeProduction, moved: TwoClusters
 ) -> None:

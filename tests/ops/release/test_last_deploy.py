@@ -3,136 +3,118 @@
 from __future__ import annotations
 
 import re
+import shutil
 import sysconfig
 from collections.abc import Callable
-from dataclasses import replace
-from pathlib import Path
-from typing import Any, Final
-from unittest import mock
+from typing import Final
 
 import pytest
 
-from honeydue.clients.cloudflare import CREATED_BY
-from honeydue.errors import OpsError
-from ops.commands.deploy import deploy
 from rehearsal.clouds.cloudflare import public
-from tests.support.fake_stack import fake_stack
-from tests.support.releases import scaled
-from tests.support.state import entry
-
-pytestmark = pytest.mark.usefixtures("vendors")
+from tests.support.fake_production import DECLINED, HOST, RECORD, FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_pulumi import resource
+from tests.support.fake_workloads import add_deployment
 
 
 class Laptop:
     """A clone that has just deployed the commit bbbbbbb."""
 
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.folder, self.patch = folder, monkeypatch
-        self.write("infra/honeydue/redis.sh")
-        self.stack = stack = fake_stack(folder / "infra", monkeypatch)
-        self.state = stack.backend.state()
-        self.state["resources"] = [entry("hcloud:index/server:Server", "a", name="honeydue-1")]
-        self.preview = mock.Mock(return_value=[])
-        monkeypatch.setattr(stack.backend, "state", lambda: self.state)
-        monkeypatch.setattr(stack.engine, "preview", self.preview)
-        monkeypatch.setattr(sysconfig, "get_path", lambda _: folder / "packages")
-        monkeypatch.setenv("XDG_STATE_HOME", str(folder / "local"))
+    def __init__(self, prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.prod, self.patch = prod, monkeypatch
+        self.program = FakeProgram(prod)
+        self.write("honeydue/redis.sh")
+        monkeypatch.setattr(sysconfig, "get_path", lambda _: prod.folder / ".packages")
+        monkeypatch.setenv("XDG_STATE_HOME", str(prod.folder / ".local"))
         assert self.previews("bbbbbbb")
 
-    def previews(self, commit: str, **options: Any) -> bool:
-        self.preview.reset_mock()
-        deploy(self.stack, commit, yes=True, allow_danger=True, **options)
-        return self.preview.called
+    def previews(self, arguments: str, code: int = 0) -> bool:
+        before = self.prod.pulumi.previews
+        assert self.prod.ops(f"deploy {arguments} --yes --allow-danger") == code
+        return self.prod.pulumi.previews > before
 
     def write(self, name: str, text: str = "") -> None:
-        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.folder / name).write_text(text)
+        file = self.prod.folder / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+    def upgrade_pulumi(self) -> None:
+        self.prod.pulumi.version = "v3.999.0"
 
     def scale_manually(self) -> None:
-        fake = self.stack.fake
-        fake.production = replace(fake.production, drifts=(scaled("worker", 0),))
-
-    def fail_a_deploy(self) -> None:
-        with pytest.raises(OpsError):
-            self.previews("badbad0", no_rollback=True)
+        add_deployment(self.prod, "api")["spec"]["replicas"] = 0
 
     def roll_back_an_update(self) -> None:
         """The automatic rollback skips Hetzner, so a part of the update may be outstanding."""
-        self.write("infra/__main__.py")
-        self.previews("badbad0")
+        self.write("honeydue/new.py")
+        self.previews("badbad0", code=3)
 
     def deploy_with_a_node_out_of_dns(self) -> None:
-        record = {"name": "honeydue-1.api.example.com", "comment": f"honeydue-1{CREATED_BY}prod"}
-        self.state["resources"].append(entry("cloudflare:index/dnsRecord:DnsRecord", "a", **record))
+        record = {"name": f"honeydue-1.{HOST}", "comment": "honeydue-1, made by Pulumi stack prod"}
+        self.prod.pulumi.resources.append(resource(RECORD, "parked", record, id="1"))
         self.previews("ccccccc")
 
     def edit_during_a_deploy_and_revert(self) -> None:
-        self.stack.fake.meanwhile = lambda: self.write("infra/honeydue/redis.sh", "edited")
-        self.state["resources"].clear()
+        self.program.meanwhile = lambda: self.write("honeydue/redis.sh", "edited")
         self.previews("ccccccc")
-        self.write("infra/honeydue/redis.sh")
+        self.write("honeydue/redis.sh")
 
 
 @pytest.fixture
-def laptop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Laptop:
-    return Laptop(tmp_path, monkeypatch)
+def laptop(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Laptop:
+    return Laptop(prod, monkeypatch)
 
 
-def test_new_code_gets_the_summary_without_a_preview(
-    laptop: Laptop, capsys: pytest.CaptureFixture[str]
-) -> None:
-    laptop.stack.release("bbbbbbb", {"alerts": None})
-    capsys.readouterr()
+def test_new_code_gets_the_summary_without_a_preview(laptop: Laptop) -> None:
+    laptop.program.edit({"alerts": None})
+    assert laptop.previews("bbbbbbb")
     for name in (".git/index", "honeydue/__pycache__/a.pyc", "Pulumi.staging.yaml"):
-        laptop.write(f"infra/{name}")
+        laptop.write(name)
     assert not laptop.previews("ccccccc")
-    printed = capsys.readouterr().out
     for line in ("commit +bbbbbbb → ccccccc", "code +ccccccc", "restart +api", "alerts are"):
-        assert re.search(line, printed)
+        assert re.search(line, laptop.prod.output)
     assert not laptop.previews("ddddddd")
-    assert laptop.stack.running() == "ddddddd"
+    assert laptop.program.running() == "ddddddd"
 
 
 def test_without_a_preview_it_still_stops_at_a_danger_and_asks(laptop: Laptop) -> None:
-    laptop.preview.reset_mock()
-    with pytest.raises(OpsError, match="--allow-danger"):
-        deploy(laptop.stack, "aaaaaaa", yes=True)
-    laptop.patch.setattr("sys.stdin.isatty", lambda: True)
-    laptop.patch.setattr("builtins.input", lambda *_: "no")
-    assert deploy(laptop.stack, "ccccccc") == 1
-    assert (laptop.stack.running(), laptop.preview.called) == ("bbbbbbb", False)
+    laptop.prod.refuses("deploy aaaaaaa --yes", "ops deploy aaaaaaa --allow-danger")
+    laptop.prod.refuses("deploy ccccccc", DECLINED, ["no"])
+    assert laptop.prod.pulumi.previews == 1
 
 
 def test_a_dry_run_always_previews_and_records_nothing(laptop: Laptop) -> None:
-    assert laptop.previews("ccccccc", dry_run=True)
-    laptop.write("infra/__main__.py")
-    assert laptop.previews("ccccccc", dry_run=True)
+    assert laptop.previews("ccccccc --dry-run")
+    laptop.write("honeydue/new.py")
+    assert laptop.previews("ccccccc --dry-run")
     assert laptop.previews("ccccccc")
 
 
 MOVE: Final = {"users": "new", "worker": "new", "kubeconfig": "old.yaml"}
-CHANGES: Final[dict[str, Callable[[Laptop], object]]] = {
-    "a variable": lambda laptop: laptop.stack.edit({"environment.EMAIL_PORT": "2525"}),
-    "the firewall": lambda laptop: laptop.stack.edit({"operator.sshCidrs": []}),
-    "an edited file": lambda laptop: laptop.write("infra/honeydue/redis.sh", "edited"),
-    "a new file": lambda laptop: laptop.write("infra/manifests/quota.yaml"),
-    "Pulumi.yaml": lambda laptop: laptop.write("infra/Pulumi.yaml"),
-    "a package": lambda laptop: laptop.write("packages/pulumi_hcloud-9.0.dist-info/METADATA"),
-    "the CLI": lambda laptop: laptop.patch.setattr(laptop.stack.engine, "version", lambda: "4.0"),
-    "the state": lambda laptop: laptop.state["resources"][0].update(taint=True),
-    "no record": lambda laptop: laptop.patch.setenv("XDG_STATE_HOME", str(laptop.folder)),
-    "a lost node": lambda laptop: laptop.stack.api.listed.pop("honeydue-1"),
-    "IP ranges": lambda laptop: laptop.patch.setattr(public, "IPV4_CIDRS", public.IPV4_CIDRS[1:]),
-    "the move": lambda laptop: laptop.stack.release("ccccccc", {"move": MOVE}),
-    "drift": Laptop.scale_manually,
-    "a failed deploy": Laptop.fail_a_deploy,
-    "a rolled-back update": Laptop.roll_back_an_update,
-    "a node out of DNS": Laptop.deploy_with_a_node_out_of_dns,
-    "an edit during a deploy": Laptop.edit_during_a_deploy_and_revert,
-}
+CHANGES: Final[list[tuple[str, Callable[[Laptop], object]]]] = [
+    ("the settings", lambda laptop: laptop.program.edit({"environment.EMAIL_PORT": "2525"})),
+    ("the settings", lambda laptop: laptop.program.edit({"operator.sshCidrs": ["192.0.2.1/32"]})),
+    ("repository", lambda laptop: laptop.write("honeydue/redis.sh", "edited")),
+    ("repository", lambda laptop: laptop.write("Pulumi.yaml")),
+    ("repository", Laptop.roll_back_an_update),
+    ("version", lambda laptop: laptop.write(".packages/pulumi_hcloud-9.0.dist-info/METADATA")),
+    ("version", Laptop.upgrade_pulumi),
+    ("Pulumi state", lambda laptop: laptop.prod.pulumi.resources[3].update(taint=True)),
+    ("Pulumi state", Laptop.edit_during_a_deploy_and_revert),
+    ("no record", lambda laptop: shutil.rmtree(laptop.prod.folder / ".local")),
+    ("not Ready", lambda laptop: laptop.prod.cluster.listed.pop("honeydue-1")),
+    ("IP ranges", lambda laptop: laptop.patch.setattr(public, "IPV4_CIDRS", public.IPV4_CIDRS[1:])),
+    ("honeydue:move", lambda laptop: laptop.program.up({"release": "ccccccc", "move": MOVE})),
+    ("drifted", Laptop.scale_manually),
+    ("did not finish", lambda laptop: laptop.previews("badbad0 --no-rollback", code=4)),
+    ("out of DNS", Laptop.deploy_with_a_node_out_of_dns),
+]
 
 
-@pytest.mark.parametrize("change", CHANGES)
-def test_any_other_change_needs_a_preview(laptop: Laptop, change: str) -> None:
-    CHANGES[change](laptop)
-    assert laptop.previews("ddddddd")
+@pytest.mark.parametrize(("reason", "change"), CHANGES)
+def test_any_other_change_needs_a_preview(
+    laptop: Laptop, reason: str, change: Callable[[Laptop], object]
+) -> None:
+    change(laptop)
+    laptop.prod.refuses("deploy ddddddd --allow-danger", DECLINED, ["n"])
+    assert re.search(f"preview +needed, because .*{reason}", laptop.prod.output)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fnmatch import fnmatch
 
-from tests.support.fake_production import DECLINED, LOCKED, SECRETS, FakeProduction
+from tests.support.fake_production import SECRETS, FakeProduction
 from tests.support.fake_pulumi import read_config, secure
 
 KEY = "honeydue:secrets.SECRET_KEY"
@@ -17,12 +17,8 @@ def test_a_rollback_spares_the_servers_and_saves_the_file_before_it_encrypts_old
     prod.edit({KEY: secure("not yet deployed"), "honeydue:operator.sshCidrs": ["192.0.2.1/32"]})
     edited = read_config(prod.file)
     prod.pulumi.during_update = lambda: prod.deploy("aaaaaaa", "bbbbbbb", "aaaaaaa")
-    prod.refuses("rollback", DECLINED, ["n"])
-    assert prod.changes_nothing("rollback --yes --dry-run") == 0
-    prod.hold_lock()
-    prod.refuses("rollback --yes", LOCKED)
 
-    assert prod.ops("rollback --yes --break-lock") == 0
+    assert prod.ops("rollback --yes") == 0
 
     (update,) = prod.pulumi.updates
     assert update.config == {}

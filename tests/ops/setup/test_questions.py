@@ -24,7 +24,7 @@ def healthchecks() -> Iterator[str]:
 def test_init_encrypts_every_secret_and_a_second_run_changes_nothing(
     prod: FakeProduction, healthchecks: str
 ) -> None:
-    prod.network.apps[REGISTRY] = FakeRegistry(prod.folder / "registry").wsgi_app
+    prod.network.apps[REGISTRY] = FakeRegistry(prod.registry).wsgi_app
     config = json.loads(prod.file.read_text())["config"]
     for key in ("hcloudToken", "cloudflareToken", "secrets", "alerts", "database"):
         del config[f"honeydue:{key}"]

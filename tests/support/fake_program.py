@@ -1,0 +1,69 @@
+"""Makes each `pulumi up` of a `FakeProduction` add its revision to the history."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from honeydue.config import changes
+from honeydue.config.operation import Restore
+from honeydue.errors import OpsError
+from honeydue.release.history.history import History, Origin
+from honeydue.release.planning import restore
+from honeydue.release.planning.plan import Plan
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_pulumi import read_config
+from tests.support.releases import End, Production, settings_of
+
+
+class FakeProgram:
+    """Plans like the program, and simulates the rollout. Paths have no `honeydue:` prefix."""
+
+    def __init__(self, prod: FakeProduction) -> None:
+        self.ends: dict[str, End] = {"badbad0": "fails"}
+        """How the rollout of each commit ends. The others pass."""
+        self.meanwhile: Callable[[], object] = lambda: None
+        """Runs during each update."""
+        self._prod = prod
+        self._origin = Origin.of(prod.folder)
+        prod.pulumi.steps = [("update", "kubernetes:apps/v1:Deployment", "api")]
+        prod.pulumi.during_update = self._update
+
+    @property
+    def history(self) -> History:
+        return self._prod.stack.history()
+
+    def edit(self, edits: dict[str, Any]) -> None:
+        self._prod.edit({f"honeydue:{path}": new for path, new in edits.items()})
+
+    def up(self, edits: dict[str, Any]) -> None:
+        """Edit the stack file, and apply it as a plain `pulumi up` would."""
+        self.edit(edits)
+        self._run(self.plan_of_the_file())
+
+    def plan_of_the_file(self) -> Plan:
+        return Production(self.history).plan(read_config(self._prod.file), self._origin)
+
+    def running(self, path: str = "release") -> Any:
+        return changes.value(self.history.config, f"honeydue:{path}")
+
+    def is_in_sync(self) -> bool:
+        """Return whether the stack file has the deployed release."""
+        return not self.plan_of_the_file().deploys
+
+    def _update(self) -> None:
+        update = self._prod.pulumi.updates[-1]
+        if isinstance(update.operation, Restore):
+            plan = restore.plan("prod", self.history, update.operation, update.config)
+        else:
+            plan = Plan(self.history, settings_of(update.config), update.operation)
+        drifts = update.inspection.drifts if update.inspection else ()
+        self.meanwhile()
+        self._run(replace(plan, drifts=drifts, origin=self._origin))
+
+    def _run(self, plan: Plan) -> None:
+        end = self.ends.get(plan.release.commit, "passes")
+        self._prod.set_history(Production(plan.history).run(plan, end).history)
+        if end not in ("passes", "was broken"):
+            raise OpsError(f"the rollout {end}")
