@@ -10,6 +10,7 @@ from typing import Any, Final
 import httpx2
 from werkzeug.wrappers import Response
 
+from honeydue.clients.kubernetes.client import NAME, SYSTEM
 from tests.support.fake_cluster import pod
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_pulumi import resource, secure
@@ -65,13 +66,21 @@ def add_log(prod: FakeProduction, name: str, *lines: str) -> None:
     prod.cluster.others[f"{name}/log"] = "".join(lines)
 
 
+def add_access_log(prod: FakeProduction) -> None:
+    """Add a Traefik with an empty log. Without one, the health of production is unknown."""
+    traefik = pod("traefik", "honeydue-3", "DaemonSet", **{NAME: "traefik"})
+    traefik["metadata"]["namespace"] = SYSTEM
+    prod.cluster.pods.append(traefik)
+    prod.cluster.others["traefik/log"] = ""
+
+
 def ended(name: str, service: str, minutes: float, code: int = 0) -> dict[str, Any]:
     finished = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
     return in_state(name, service, terminated={"exitCode": code, "finishedAt": finished})
 
 
 def in_state(name: str, service: str, **state: object) -> dict[str, Any]:
-    manifest = pod(name, "honeydue-1", **{"app.kubernetes.io/name": service})
+    manifest = pod(name, "honeydue-1", **{NAME: service})
     del manifest["metadata"]["ownerReferences"]
     status = {"name": "own", "image": "", "imageID": "", "ready": False, "restartCount": 0}
     manifest["spec"]["containers"] = [{"name": "own"}]
@@ -110,7 +119,7 @@ class OneOffPods:
     def _create(self, manifest: dict[str, Any]) -> httpx2.Response:
         self.created.append(manifest)
         name = manifest["metadata"]["name"]
-        service = manifest["metadata"]["labels"]["app.kubernetes.io/name"]
+        service = manifest["metadata"]["labels"][NAME]
         self._cluster.pods.append(ended(name, service, 0, self._code))
         self._cluster.others[f"{name}/log"] = log_line("01.0", self.OUTPUT)
         return httpx2.Response(201, json=manifest)

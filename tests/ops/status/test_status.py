@@ -12,20 +12,18 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 from werkzeug.wrappers import Response
 
-from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, TAG_ANNOTATION
+from honeydue.clients.kubernetes.client import NAMESPACE, TAG_ANNOTATION
 from ops.status import health
-from tests.support.fake_cluster import pod, typed
+from tests.support.fake_cluster import typed
 from tests.support.fake_production import HETZNER, HOST, NODES, FakeProduction
 from tests.support.fake_pulumi import resource
+from tests.support.fake_workloads import add_access_log
 from tests.support.pod_statuses import POD, ago, crash
 
 
 @pytest.fixture(autouse=True)
 def _access_log(prod: FakeProduction) -> None:
-    traefik = pod("traefik", "honeydue-3", "DaemonSet", **{NAME: "traefik"})
-    traefik["metadata"]["namespace"] = SYSTEM
-    prod.cluster.pods.append(traefik)
-    prod.cluster.others["traefik/log"] = ""
+    add_access_log(prod)
 
 
 def add_api(prod: FakeProduction, ready: int = 3, tag: str = "aaaaaaa") -> dict[str, Any]:

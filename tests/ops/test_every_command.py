@@ -1,0 +1,346 @@
+"""The rules that hold for every command. The commands and their options come from the CLI.
+
+A new command needs an entry in `EXAMPLES`. A new option needs a test in its command's file.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import pytest
+
+from honeydue.config import operation
+from honeydue.config.overrides import OVERRIDES
+from honeydue.k3s.releases import CARRIED
+from ops import cli
+from tests.support.fake_production import DECLINED, HOST, LOCKED, NODES, FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_workloads import (
+    Jobs,
+    OneOffPods,
+    add_access_log,
+    add_database,
+    add_deployment,
+    add_log,
+    log_line,
+)
+
+
+def _options_by_command() -> dict[str, list[str]]:
+    options = {}
+    for name in cli.COMMANDS:
+        group = cli.command(name)
+        for action, command in getattr(group, "commands", {"": group}).items():
+            words = [word for parameter in command.params for word in parameter.opts]
+            options[f"{name} {action}".strip()] = [word for word in words if word.startswith("--")]
+    return options
+
+
+OPTIONS: Final = _options_by_command()
+COMMANDS: Final = [name for name in OPTIONS if name != "move"]
+"""The move can be deleted, so the tests that need its two clusters are in tests/ops/moving."""
+
+
+def commands_with(option: str) -> list[str]:
+    return [name for name in COMMANDS if option in OPTIONS[name]]
+
+
+def skip_options(name: str) -> list[str]:
+    return [option for option in OPTIONS[name] if option.startswith("--no-")]
+
+
+# Each of these prepares production for a command, and afterwards checks the command's effect.
+
+
+@contextmanager
+def reports_health(prod: FakeProduction) -> Iterator[None]:
+    add_access_log(prod)
+    yield
+    assert "honeydue prod: healthy" in prod.output
+    assert re.search(rf"https://{HOST}/\S* +200", prod.output)
+
+
+@contextmanager
+def prints_the_log(prod: FakeProduction) -> Iterator[None]:
+    add_log(prod, "api-1", log_line("01.0", "listening"))
+    yield
+    assert "listening" in prod.output
+
+
+@contextmanager
+def deploys(prod: FakeProduction) -> Iterator[None]:
+    program = FakeProgram(prod)
+    yield
+    assert program.running() == prod.setting("honeydue:release") == "bbbbbbb"
+
+
+@contextmanager
+def rolls_back(prod: FakeProduction) -> Iterator[None]:
+    prod.deploy("bbbbbbb", "aaaaaaa")
+    with deploys(prod):
+        yield
+
+
+@contextmanager
+def lists_the_revision(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert re.search("1 +2026-12-27 03:00 +anna@laptop +deploy +deployed +aaaaaaa", prod.output)
+
+
+@contextmanager
+def restarts_only_the_api(prod: FakeProduction) -> Iterator[None]:
+    add_deployment(prod, "api")
+    add_deployment(prod, "worker")
+    yield
+    ((_, path, patch),) = (request for request in prod.cluster.requests if request[0] == "PATCH")
+    assert path.endswith("/deployments/api?fieldManager=kubectl-rollout")
+    assert (
+        "kubectl.kubernetes.io/restartedAt" in patch["spec"]["template"]["metadata"]["annotations"]
+    )
+
+
+@contextmanager
+def runs_in_the_apis_image(prod: FakeProduction) -> Iterator[None]:
+    add_deployment(prod, "worker")
+    add_deployment(prod, "api")
+    pods = OneOffPods(prod)
+    yield
+    assert (pods.container["image"], pods.container["args"]) == ("api:1", ["fix", "all"])
+    assert "command" not in pods.container
+    assert OneOffPods.OUTPUT in prod.output
+
+
+@contextmanager
+def runs_psql(prod: FakeProduction) -> Iterator[None]:
+    add_database(prod)
+    pods = OneOffPods(prod)
+    yield
+    assert pods.container["command"][-1] == "--list"
+    assert OneOffPods.OUTPUT in prod.output
+
+
+@contextmanager
+def lists_the_backups(prod: FakeProduction) -> Iterator[None]:
+    Jobs(prod)
+    yield
+    assert re.findall(r"(?m)^(\w+) .* ago", prod.output) == ["new", "old"]
+
+
+Scenario = Callable[[FakeProduction], AbstractContextManager[None]]
+
+
+def runs_the_job(action: str, **variables: str) -> Scenario:
+    @contextmanager
+    def scenario(prod: FakeProduction) -> Iterator[None]:
+        jobs = Jobs(prod)
+        yield
+        assert (jobs.names, jobs.variables) == ([f"database-{action}-now"], [variables])
+
+    return scenario
+
+
+@contextmanager
+def lists_the_nodes(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert re.findall(r"(\S+) +healthy", prod.output) == NODES
+
+
+@contextmanager
+def reboots_one_node(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert (prod.events, prod.in_dns()) == ([("reboot", "honeydue-2")], NODES)
+
+
+@contextmanager
+def reinstalls_one_node(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert [name for event, name in prod.events if event == "erase"] == ["honeydue-2"]
+    assert prod.in_dns() == NODES
+
+
+@contextmanager
+def upgrades_the_outdated_node(prod: FakeProduction) -> Iterator[None]:
+    prod.cluster.listed["honeydue-2"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.36.5+k3s1"
+    with reinstalls_one_node(prod):
+        yield
+
+
+def restores_the_release(action: operation.RestoreAction) -> Scenario:
+    @contextmanager
+    def scenario(prod: FakeProduction) -> Iterator[None]:
+        yield
+        (update,) = prod.pulumi.updates
+        assert isinstance(update.operation, operation.Restore)
+        assert (update.operation.action, update.operation.revision) == (action, 1)
+
+    return scenario
+
+
+@contextmanager
+def allows_the_address(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert "192.0.2.9/32" in json.dumps(prod.all("firewalls"))
+    assert "192.0.2.9/32" in prod.setting("honeydue:operator.apiCidrs")
+
+
+@contextmanager
+def previews_complete_settings(prod: FakeProduction) -> Iterator[None]:
+    prod.edit({"honeydue:services.api.smokeTest": []})
+    yield
+    assert (prod.pulumi.previews, prod.pulumi.updates) == (1, [])
+
+
+class Example(NamedTuple):
+    arguments: str
+    scenario: Scenario
+    file: str = ""
+    """The file in tests/ops that tests the options which no test here covers."""
+
+
+EXAMPLES: Final = {
+    "status": Example("", reports_health, "test_cli.py"),
+    "logs": Example("api", prints_the_log, "commands/test_run_and_logs.py"),
+    "deploy": Example("bbbbbbb", deploys, "commands/test_deploy.py"),
+    "rollback": Example("", rolls_back, "commands/test_deploy.py"),
+    "releases": Example("", lists_the_revision, "test_cli.py"),
+    "restart": Example("api", restarts_only_the_api),
+    "run": Example("api -- fix all", runs_in_the_apis_image, "commands/test_run_and_logs.py"),
+    "database list": Example("", lists_the_backups),
+    "database psql": Example("-- --list", runs_psql),
+    "database backup": Example("", runs_the_job("backup", PURPOSE="manual")),
+    "database verify": Example("", runs_the_job("verify")),
+    "database restore": Example(
+        "latest copy",
+        runs_the_job("restore", SNAPSHOT="new", INTO="copy", SERVER="", FORCE=""),
+        "commands/test_database.py",
+    ),
+    "nodes list": Example("", lists_the_nodes),
+    "nodes upgrade": Example(CARRIED.version, upgrades_the_outdated_node),
+    "nodes restart": Example("honeydue-2", reboots_one_node),
+    "nodes replace": Example("honeydue-2", reinstalls_one_node),
+    "repair": Example("", restores_the_release("repair"), "commands/test_repair.py"),
+    "rebuild": Example("", restores_the_release("rebuild"), "commands/test_rebuild.py"),
+    "allow-ip": Example("192.0.2.9", allows_the_address),
+    "init": Example("", previews_complete_settings),
+}
+
+
+def command_line(name: str, *options: str) -> str:
+    """Return the command's example, with those of the options that it has."""
+    arguments = EXAMPLES[name].arguments if name in COMMANDS else ""
+    return " ".join([name, *(option for option in options if option in OPTIONS[name]), arguments])
+
+
+def skipped(prod: FakeProduction) -> set[str]:
+    """Return the safeguards that any `pulumi up` was told to skip."""
+    return {
+        field
+        for update in prod.pulumi.updates
+        for field, value in update.operation.model_dump().items()
+        if field.startswith("no_") and value
+    }
+
+
+def test_every_command_and_option_has_a_test() -> None:
+    assert set(EXAMPLES) == set(COMMANDS)
+    tested_here = {"--stack", "--yes", "--dry-run", "--break-lock"}
+    of_the_move = {"--from"}
+    for name, example in EXAMPLES.items():
+        tests = (Path(__file__).parent / example.file).read_text() if example.file else ""
+        typed = set(re.findall(r"--[a-z-]+", tests))
+        assert set(OPTIONS[name]) - tested_here - of_the_move - typed == set(), name
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_command_has_its_effect_only_with_consent_and_skips_no_safeguard(
+    prod: FakeProduction, name: str
+) -> None:
+    with EXAMPLES[name].scenario(prod):
+        if "--dry-run" in OPTIONS[name]:
+            assert prod.changes_nothing(command_line(name, "--dry-run"), typed=["y"]) == 0
+            assert prod.changes_nothing(command_line(name, "--dry-run", "--yes")) == 0
+        if "--yes" in OPTIONS[name]:
+            prod.refuses(command_line(name, "--allow-danger", "--break-lock"), DECLINED, ["n"])
+
+        assert prod.ops(command_line(name, "--yes")) == 0
+
+    assert not skipped(prod)
+
+
+@pytest.mark.parametrize("name", commands_with("--break-lock"))
+def test_only_break_lock_passes_the_lock_of_another_command(
+    prod: FakeProduction, name: str
+) -> None:
+    with EXAMPLES[name].scenario(prod):
+        prod.hold_lock()
+        prod.refuses(command_line(name, "--yes", "--allow-danger", *skip_options(name)), LOCKED)
+        if "--dry-run" in OPTIONS[name]:
+            assert (
+                prod.changes_nothing(command_line(name, "--dry-run", "--yes", "--break-lock")) == 0
+            )
+
+        assert prod.ops(command_line(name, "--yes", "--allow-danger", "--break-lock")) == 0
+
+    assert not skipped(prod)
+    assert "configmaps/operation" not in prod.cluster.others
+
+
+SKIPS: Final[dict[str, set[str]]] = {
+    "--no-backup": {"no_backup"},
+    "--no-verify": {"no_verify"},
+    "--no-rollback": set(),
+}
+
+
+@pytest.mark.parametrize(
+    ("name", "option"), [(name, option) for name in COMMANDS for option in skip_options(name)]
+)
+def test_an_option_skips_only_its_own_safeguard(
+    prod: FakeProduction, name: str, option: str
+) -> None:
+    with EXAMPLES[name].scenario(prod):
+        assert prod.ops(command_line(name, "--yes", option)) == 0
+    assert skipped(prod) == SKIPS[option]
+
+
+@pytest.mark.parametrize(
+    ("name", "variable", "field"),
+    [
+        ("deploy", operation.NO_MIGRATION, "no_migration"),
+        ("rollback", operation.NO_VERIFY, "no_verify"),
+        ("repair", operation.NO_VERIFY, "no_verify"),
+    ],
+)
+def test_a_variable_skips_only_its_own_safeguard(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, name: str, variable: str, field: str
+) -> None:
+    monkeypatch.setenv(variable, "1")
+    with EXAMPLES[name].scenario(prod):
+        assert prod.ops(command_line(name, "--yes")) == 0
+    assert skipped(prod) == {field}
+
+
+def test_no_command_sends_a_real_stacks_tokens_to_a_rehearsal(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("honeydue.config.overrides.OVERRIDES", OVERRIDES)  # See tests/conftest.py.
+    monkeypatch.setenv("HCLOUD_ENDPOINT", "http://127.0.0.1:1")
+    monkeypatch.setenv("PULUMI_STACK", "rehearsal")
+    for name in OPTIONS:
+        command = command_line(name, "--yes").replace(name, f"{name} --stack prod", 1)
+        prod.refuses(command, "fix: unset HCLOUD_ENDPOINT")
+    assert prod.pulumi.command_lines == []
+
+
+def test_after_make_down_each_command_suggests_make_rehearse(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
+    monkeypatch.chdir(prod.folder)
+    for name in OPTIONS:
+        prod.refuses(command_line(name, "--yes"), "fix: make rehearse")
