@@ -4,44 +4,40 @@ import json
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from honeydue.config.overrides import REHEARSAL_BACKEND
-from honeydue.diagnostics import urls
-from ops.cluster.losses import Losses
 from ops.pulumi import stack
 from tests.support.fake_production import FakeClouds, FakeProduction
 from tests.support.minimal_stack import Production, environment
 
 
 @pytest.fixture(scope="session")
-def deployed(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
-    """Return the state of a stack that runs release aaaaaaa, and the port of its URL."""
+def deployed(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the state of a stack that runs release aaaaaaa."""
     folder = tmp_path_factory.mktemp("deployed")
     variables = os.environ | environment(folder, programs)
     production = Production(folder)
-    with production.serving() as port:
-        for words in (["stack", "init", "test"], ["up", "--yes", "--skip-preview"]):
-            command = ["pulumi", *words]
-            subprocess.run(command, cwd=folder, env=variables, check=True, capture_output=True)
+    for words in (["stack", "init", "test"], ["up", "--yes", "--skip-preview"]):
+        command = ["pulumi", *words]
+        subprocess.run(command, cwd=folder, env=variables, check=True, capture_output=True)
     # This state has no secrets. With a secrets provider, every read would spend a second on a key.
     state = json.loads(production.state.read_text())
     del state["checkpoint"]["latest"]["secrets_providers"]
     production.state.write_text(json.dumps(state))
-    return folder / "state", port
+    return folder / "state"
 
 
 @pytest.fixture
 def production(
     programs: Path,
-    deployed: tuple[Path, int],
+    deployed: Path,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-) -> Iterator[Production]:
-    """Provide a healthy stack that runs release aaaaaaa, and point the commands at it."""
+) -> Production:
+    """Provide a real Pulumi stack that runs release aaaaaaa, and point the commands at it."""
     monkeypatch.setattr(stack, "PROJECT", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PULUMI_STACK", "test")
@@ -51,18 +47,8 @@ def production(
     for name in ("HCLOUD_ENDPOINT", "CLOUDFLARE_BASE_URL"):
         monkeypatch.setenv(name, os.environ.get(name, "http://127.0.0.1:1"))
     monkeypatch.setenv(REHEARSAL_BACKEND, os.environ["PULUMI_BACKEND_URL"])
-    monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 0)
-    monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
-    state, port = deployed
-    shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
-    fake = Production(tmp_path)
-    monkeypatch.setattr(stack, "shared_client", lambda _: fake.cluster)
-    monkeypatch.setattr(
-        "honeydue.release.verification.smoke_test.check_urls",
-        lambda *_: urls.check([urls.UrlCheck("api", f"http://127.0.0.1:{port}")]),
-    )
-    with fake.serving(port):
-        yield fake
+    shutil.copytree(deployed, tmp_path / "state", dirs_exist_ok=True)
+    return Production(tmp_path)
 
 
 @pytest.fixture(scope="session")

@@ -28,6 +28,7 @@ from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
+from honeydue.config.operation import Deploy
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import UnreachableError
 from honeydue.images.checkout import Checkout
@@ -50,7 +51,6 @@ from ops.rebuild.images import Images
 from ops.runner import Commands
 from ops.status.health import with_advice
 from tests.support.dns_records import record
-from tests.support.fake_stack import plan_of
 from tests.support.releases import FIRST, TIME, USERS, End, Production, edited, settings_of
 
 COMMIT: Final = "release"
@@ -370,7 +370,8 @@ class Clone(Stack):
 
     def _up(self, request: Request, **_: Any) -> None:
         self.changes.append("api")
-        self.world.update(plan_of(self.world.production, self, self.folder, request))
+        seen = Live(self.world.history, Inspection(self.world.production.drifts))
+        self.world.update(seen.plan(self, request.operation or Deploy()))
 
     @contextmanager
     def draft(self, *, empty: bool = False) -> Iterator[Stack]:

@@ -8,6 +8,7 @@ import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -18,6 +19,7 @@ from honeydue.errors import OpsError
 from ops.commands import init
 from ops.pulumi import passphrase
 from ops.pulumi.cli import Cli
+from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from ops.setup import answers, questions, safeguards
 from rehearsal import images
@@ -27,7 +29,6 @@ from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
 from rehearsal.home import EXAMPLE, REPOSITORY, Home
 from tests.support.fake_production import FakeProduction
-from tests.support.fake_stack import PlainSettings
 from tests.support.minimal_stack import environment
 from tests.support.vendor_faults import Fault, inject
 
@@ -259,6 +260,16 @@ def test_the_ssl_mode_of_a_zone_that_proxies_other_servers_is_kept(prod: FakePro
     answers.keep_encryption(prod.stack, settings.zone_id)
 
     assert prod.setting("honeydue:dns.ssl") == settings.cloudflare().setting("ssl")
+
+
+class PlainSettings(StackSettings):
+    """Stack settings that store secrets in plaintext."""
+
+    def decrypted(self) -> dict[str, Any]:
+        return self.written()
+
+    def set(self, path: str, new: Any, **_: bool) -> None:
+        super().set(path, new)
 
 
 @pytest.fixture
