@@ -274,6 +274,9 @@ def test_a_dangerous_release_needs_its_own_consent(prod: FakeProduction) -> None
     prod.network.apps["other.myhoneydue.com"] = prod.network.apps[HOST]
     refuses_to_reinstall(prod, f"{HOST} will be removed", "--from-file")
 
+    assert prod.ops(f"{UNATTENDED} --from-file --allow-danger") == 0
+    assert prod.pulumi.updates[0].config["honeydue:services"]["api"]["hosts"] == ["other"]
+
 
 def test_a_token_for_an_empty_project_orders_no_second_cluster(prod: FakeProduction) -> None:
     prod.lose(*NODES)
