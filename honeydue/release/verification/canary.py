@@ -19,6 +19,7 @@ from honeydue.clients.kubernetes.client import CLIENT_NAME, JSON_PATCH, NAME, pa
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.config.models.services import Service
+from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.diagnostics import traffic
 from honeydue.errors import PlatformError, UnreachableError
 from honeydue.health.comparison import Baseline, Trial
@@ -69,7 +70,9 @@ class Canary:
         if spec.replicas == 1:
             # Even a paused Deployment removes its old pods once all new ones are available (`scale`
             # in kubernetes/pkg/controller/deployment/sync.go). So keep the canary unavailable.
-            pause |= {"minReadySeconds": _YEAR, "progressDeadlineSeconds": _YEAR + 1}
+            # The year is added, so that a later run can subtract it if this one is killed.
+            pause["minReadySeconds"] = (spec.minReadySeconds or 0) + _YEAR
+            pause["progressDeadlineSeconds"] = filled(spec.progressDeadlineSeconds) + _YEAR
         cluster.patch(Deployment, name, spec=pause)
         rollout.wait(
             cluster,
@@ -204,8 +207,25 @@ def _ready_since(pods: list[Pod]) -> datetime | None:
     return min((filled(condition.lastTransitionTime) for condition in ready), default=None)
 
 
+def _original_timing(cluster: Cluster, name: str) -> dict[str, int]:
+    """Return the Deployment's fields that a canary has extended, with their earlier values."""
+    spec = filled(cluster.get(Deployment, name).spec)
+    if not spec.minReadySeconds or spec.minReadySeconds < _YEAR:
+        return {}
+    deadline = filled(spec.progressDeadlineSeconds) - _YEAR
+    if spec.minReadySeconds == _YEAR and deadline == 1:  # Version 3.2 overwrote both values.
+        deadline = ROLLOUT_SECONDS
+    return {"minReadySeconds": spec.minReadySeconds - _YEAR, "progressDeadlineSeconds": deadline}
+
+
+def restore_timing(cluster: Cluster, name: str) -> None:
+    """Undo a canary's changes except for the pause, so that the operator can resume the rollout."""
+    if timing := _original_timing(cluster, name):
+        cluster.patch(Deployment, name, spec=timing)
+
+
 def abort(cluster: Cluster, name: str) -> bool:
-    """Cancel a canary: restore the Deployment's old pod template, and unpause its rollout.
+    """Cancel a canary: restore the Deployment's old pod template and timing, and unpause it.
 
     This has the same effect as `kubectl rollout undo`.
 
@@ -221,12 +241,15 @@ def abort(cluster: Cluster, name: str) -> bool:
     del spec["template"]["metadata"]["labels"]["pod-template-hash"]
     # The ReplicaSet has a copy of the annotations that the Deployment had at the time.
     copied = (metadata(stable).annotations or {}).items()
-    fields = {
-        "/metadata/annotations": {k: v for k, v in copied if not k.startswith("deployment.")},
-        "/spec/template": spec["template"],
-        "/spec/minReadySeconds": spec.get("minReadySeconds", 0),
-        "/spec/paused": False,
+    annotations = {key: value for key, value in copied if not key.startswith("deployment.")}
+    restored: dict[str, Any] = {
+        **_original_timing(cluster, name),
+        "template": spec["template"],
+        "minReadySeconds": spec.get("minReadySeconds", 0),
+        "paused": False,
     }
+    fields = {f"/spec/{field}": value for field, value in restored.items()}
+    fields["/metadata/annotations"] = annotations
     patch = [{"op": "add", "path": field, "value": value} for field, value in fields.items()]
     cluster.request(JSON_PATCH, f"{path(Deployment, name)}?fieldManager={CLIENT_NAME}", patch)
     if not filled(stable.spec).replicas:  # The old pods were gone before the rollout paused.

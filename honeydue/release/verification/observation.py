@@ -185,6 +185,7 @@ class Verification:
     def _remove_canary(self, name: str) -> str:
         with suppress(OpsError):
             if self._template(name) != self._observations[name].template:
+                canary.restore_timing(self._cluster, name)
                 return f"The manual change was kept, and the rollout of {name} is still paused."
             if canary.abort(self._cluster, name):
                 return f"The canary of {name} was removed, and its old pods are serving."

@@ -16,6 +16,7 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 
 from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import CLIENT_NAME, NAME, Manifest
+from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.diagnostics.diagnosis import Kind, Objects, diagnose
 from honeydue.errors import OpsError, ReleaseError
 from honeydue.local.waiting import no_report
@@ -172,6 +173,10 @@ def deploy(cluster: FakeRollout, image: str, plan: Plan | None = None) -> None:
     verification.roll_out("api", no_report)
 
 
+def timing(cluster: FakeRollout) -> tuple[int, int]:
+    return cluster.spec["minReadySeconds"], cluster.spec["progressDeadlineSeconds"]
+
+
 def kinds_of_findings(cluster: FakeRollout) -> list[Kind]:
     return [finding.kind for finding in diagnose(Objects(deployments=cluster.all(Deployment)))]
 
@@ -189,18 +194,18 @@ def test_a_rejected_canary_is_removed_and_no_old_pod_is_replaced(
     assert rejection.value.service == "api"
     assert "in-the-query" not in str(rejection.value)
     assert rollout.new_and_old_pods(cluster, "api") == (old_pods, [])
+    assert cluster.spec["progressDeadlineSeconds"] == 60
     assert kinds_of_findings(cluster) == []
 
 
 def test_a_canary_with_the_errors_of_the_old_pod_is_promoted(simulate: Simulate) -> None:
     cluster = simulate("answers-500-old", replicas=1)
     cluster.requested_paths = [PATH, "/", "/"]
-    before = cluster.spec.copy()
+    before = timing(cluster)
     deploy(cluster, "answers-500-new")
     assert cluster.running == {"answers-500-new": 1}
     assert kinds_of_findings(cluster) == []
-    for field in ("minReadySeconds", "progressDeadlineSeconds"):
-        assert cluster.spec[field] == before[field]
+    assert timing(cluster) == before
 
 
 def test_evicted_pods_do_not_excuse_a_canary_that_hangs(simulate: Simulate) -> None:
@@ -235,14 +240,15 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     assert cluster.running == {"fixed": 1}
 
 
-@pytest.mark.parametrize("recovery", ["rollback", "deploy"])
+@pytest.mark.parametrize(("recovery", "replicas"), [("rollback", 1), ("deploy", 1), ("deploy", 3)])
 def test_an_interrupted_canary_is_reported_and_the_next_run_removes_it(
-    simulate: Simulate, recovery: str
+    simulate: Simulate, recovery: str, replicas: int
 ) -> None:
     def interrupt() -> None:
         raise KeyboardInterrupt
 
-    cluster = simulate()
+    cluster = simulate(replicas=replicas)
+    before = timing(cluster)
     cluster.later[5] = interrupt
     with pytest.raises(KeyboardInterrupt):
         deploy(cluster, "new")
@@ -250,8 +256,17 @@ def test_an_interrupted_canary_is_reported_and_the_next_run_removes_it(
     production = after({}).run(after({}).plan(RELEASE), "is killed")
     plan = production.plan_rollback() if recovery == "rollback" else production.plan(RELEASE)
     Verification(cluster, plan).start(no_report)
-    assert (cluster.image, cluster.running) == ("old", {"old": 3})
+    assert (cluster.image, cluster.running) == ("old", {"old": replicas})
     assert kinds_of_findings(cluster) == []
+    assert timing(cluster) == before
+
+
+def test_a_canary_that_version_3_2_has_left_gets_the_default_deadline(simulate: Simulate) -> None:
+    cluster, year = simulate(replicas=1), 365 * 24 * 3600
+    cluster.apply("new")
+    cluster.change(CLIENT_NAME, paused=True, minReadySeconds=year, progressDeadlineSeconds=year + 1)
+    assert canary.abort(cluster, "api")
+    assert timing(cluster) == (5, ROLLOUT_SECONDS)
 
 
 def test_a_rollout_that_was_paused_manually_is_not_taken_for_a_canary(simulate: Simulate) -> None:
@@ -265,8 +280,10 @@ def test_a_rollout_that_was_paused_manually_is_not_taken_for_a_canary(simulate: 
 
 
 def test_a_manual_change_during_the_canary_stops_the_deploy_and_is_kept(simulate: Simulate) -> None:
-    cluster = simulate()
+    cluster = simulate(replicas=1)
+    before = timing(cluster)
     cluster.later[5] = lambda: cluster.apply("hotfix")
     with pytest.raises(OpsError):
         deploy(cluster, "new")
-    assert cluster.image == "hotfix"
+    assert (cluster.image, cluster.spec["paused"]) == ("hotfix", True)
+    assert timing(cluster) == before, "`kubectl rollout resume` could never finish"
