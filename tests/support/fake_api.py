@@ -3,6 +3,7 @@
 Use it to test what a function deletes or overwrites. It enforces namespaces, selectors, UID
 preconditions and dry runs, and fails on a request that it does not implement. It has no
 controllers: a test changes an object's status itself, with `later` or `on_create`.
+fake_rollout.py adds them.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from rehearsal.cluster.certificates import self_signed
 from tests.support.fake_cluster import HEALTHY, KINDS, NO_RESPONSE, FakeCluster, typed
 
 _KINDS: Final = KINDS | {api_info(kind).plural: kind for kind in (Service, Ingress, NetworkPolicy)}
-_DISCOVERY: Final = re.compile(r"/(api|apis/[^/]+)/v1")
+_DISCOVERY: Final = re.compile(r"/(api|apis/[^/]+)/v1\w*")
 _OBJECTS: Final = re.compile(
     r"/(?:api|apis/[^/]+)/v1\w*(?:/namespaces/(?P<namespace>[^/]+))?/(?!nodes)(?P<plural>\w+)"
     r"(?:/(?P<name>[^/]+))?(?:/(?P<part>\w+))?"
@@ -103,6 +104,19 @@ class FakeApi(FakeCluster):
         fields["metadata"] = {"creationTimestamp": created, **fields.get("metadata", {})}
         return self._store((api_info(kind).plural, namespace, name), fields)
 
+    def put(self, manifest: Manifest) -> Manifest:
+        """Create or update an object of any kind, as Pulumi's provider does, and return it."""
+        about = manifest["metadata"]
+        plurals = {kind.__name__: plural for plural, kind in _KINDS.items()}
+        plural = plurals.get(manifest["kind"], f"{manifest['kind'].lower()}s")
+        key = (plural, about.get("namespace", ""), about["name"])
+        if key not in self.objects:
+            return self._store(key, manifest)
+        live = self.objects[key]
+        updated = live | manifest | {"metadata": live["metadata"] | about}
+        self._update(key, _completed(plural, updated))
+        return live
+
     def add_pod(
         self, name: str, service: str, node: str = "honeydue-1", **changes: Any
     ) -> Manifest:
@@ -149,11 +163,7 @@ class FakeApi(FakeCluster):
             raise httpx2.ReadTimeout(request.url.path)
         is_up = self.health.get(f"honeydue-{request.url.host[-1]}", HEALTHY).ok
         if is_up and _DISCOVERY.fullmatch(request.url.path):
-            kinds = [
-                {"kind": kind.__name__, "name": plural, "namespaced": True}
-                for plural, kind in _KINDS.items()
-            ]
-            return httpx2.Response(200, json={"resources": kinds})
+            return httpx2.Response(200, json={"resources": self._discovery()})
         match = _OBJECTS.fullmatch(request.url.path)
         if not (is_up and match):
             return super()._respond(request)
@@ -168,6 +178,15 @@ class FakeApi(FakeCluster):
         if not match["name"]:
             return self._collection(request, key, body)
         return self._object(request, key, match["part"], body)
+
+    def _discovery(self) -> list[Manifest]:
+        kinds = {plural: (kind.__name__, True) for plural, kind in _KINDS.items()}
+        for (plural, namespace, _), item in self.objects.copy().items():
+            kinds.setdefault(plural, (item.get("kind"), bool(namespace)))
+        return [
+            {"kind": kind, "name": plural, "namespaced": is_namespaced}
+            for plural, (kind, is_namespaced) in kinds.items()
+        ]
 
     def _collection(self, request: httpx2.Request, key: Key, body: Any) -> httpx2.Response:
         plural, namespace, _ = key

@@ -1,7 +1,8 @@
-"""A `FakeCluster` with one Deployment, `api`, whose controller and users follow a simulated clock.
+"""A `FakeApi` with controllers, a Traefik and users, which all follow its simulated clock.
 
-The controller does what kubernetes/pkg/controller/deployment does with `maxSurge: 1` and
-`maxUnavailable: 0`. A pod's image determines how it behaves:
+A Job finishes at once. A Deployment does what kubernetes/pkg/controller/deployment does with
+`Recreate`, or with `maxSurge: 1` and `maxUnavailable: 0`. A pod's image, or else its service's
+entry in `behaviours`, determines how it behaves:
 
     crashes       it exits at once, again and again
     never-ready   its readiness probe fails
@@ -11,99 +12,113 @@ The controller does what kubernetes/pkg/controller/deployment does with `maxSurg
 
 from __future__ import annotations
 
+import copy
 import json
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from itertools import count
-from types import ModuleType, SimpleNamespace
 from typing import Any, Final
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import urlsplit
 
-import pytest
+import httpx2
+from lightkube.resources.apps_v1 import ReplicaSet
+from lightkube.resources.core_v1 import Event, Pod
 
-from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, Manifest, Response
-from tests.support.fake_cluster import FakeCluster, pod
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, Manifest
+from tests.support.fake_api import FakeApi, Key, finish
 from tests.support.pod_statuses import crash
 
 PATH: Final = "/api/tasks/"
 LOG: Final = "the last line of the log"
 PROBE: Final = "Readiness probe failed: HTTP probe failed with statuscode: 503"
 _START_SECONDS: Final = 2
-_MAX_SECONDS: Final = 300
+_HASH: Final = "pod-template-hash"
 
 
-class FakeRollout(FakeCluster):
-    """Starts with a finished rollout of `image`."""
+class FakeRollout(FakeApi):
+    """Rolls out the Deployments that are added with `put`."""
 
-    def __init__(self, image: str = "old", replicas: int = 3) -> None:
-        super().__init__()
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.deployments: dict[str, Controller] = {}
+        self.behaviours: dict[str, str] = {}
+        """How the pods of each service's next template will behave."""
         self.requested_paths: list[str] = []
-        """What the users request each second."""
-        self.evicted = 0
-        """How many evicted pods of the first image are still listed."""
+        """What the users request from `api` each second."""
         self.hanging = 0
+        self.timeline: list[str] = []
+        """What has happened, such as "api is paused"."""
+        self.when: dict[str, Callable[[], object]] = {}
+        """What to do once an event is added to the timeline."""
+        self.numbers = count(1)
+        self.on_create = self._run_job
         self._epoch = datetime.now(UTC)
-        self._numbers = count(1)
-        self._turn = 0
-        self._lock = threading.Lock()
+        self._turns = count(1)
+        self._lock = threading.RLock()
         self._access_log: list[tuple[float, str]] = []
-        self._replica_sets: dict[str, Manifest] = {}
-        self._started: dict[str, dict[int, float]] = {}
-        """When each pod was created, by its image and number."""
-        spec = {"replicas": replicas, "minReadySeconds": 5, "progressDeadlineSeconds": 60}
-        self.spec: Manifest = spec | {"strategy": {"type": "RollingUpdate"}}
-        self.metadata: Manifest = self._metadata("api") | {"generation": 0, "managedFields": []}
+        self.add_pod("traefik", "traefik", metadata={"namespace": SYSTEM})
+
+    @classmethod
+    def with_api(cls, image: str = "old", replicas: int = 3) -> FakeRollout:
+        """Return a cluster whose only Deployment has rolled out `image`."""
+        spec = {
+            "replicas": replicas,
+            "minReadySeconds": 5,
+            "progressDeadlineSeconds": 60,
+            "strategy": {"type": "RollingUpdate"},
+            "template": _template(image),
+        }
+        about = {"name": "api", "namespace": NAMESPACE, "labels": {NAME: "api"}}
+        cluster = cls()
+        cluster.start_with([{"kind": "Deployment", "metadata": about, "spec": spec}])
+        return cluster
+
+    @property
+    def api(self) -> Controller:
+        return self.deployments["api"]
+
+    def start_with(self, manifests: Iterable[Manifest]) -> None:
+        """Add objects that were created ten minutes before the test."""
         self.clock = -600
-        self.apply(image)
-        while self.clock < 0:
-            self.clock += 100
-            self._reconcile()
+        for manifest in manifests:
+            self.put(manifest)
+        self._sleep(600)
+        self.timeline.clear()
 
-    def own_the_clock(self, monkeypatch: pytest.MonkeyPatch, *modules: ModuleType) -> None:
-        """Also give the simulated clock to `modules`, which import `time`."""
-        super().own_the_clock(monkeypatch)
-        time = SimpleNamespace(sleep=self._sleep, monotonic=lambda: self.clock)
-        for module in modules:
-            monkeypatch.setattr(module, "time", time)
+    def put(self, manifest: Manifest) -> Manifest:
+        with self._lock:
+            live = super().put(manifest)
+            name = live["metadata"]["name"]
+            if live["kind"] == "Deployment" and live["metadata"]["namespace"] == NAMESPACE:
+                self.deployments.setdefault(name, Controller(self, live)).reconcile()
+            return live
 
-    def apply(self, image: str) -> None:
-        """Change the pod template, as Pulumi does."""
-        containers = [{"name": "api", "image": image}]
-        template = {"metadata": {"labels": {NAME: "api"}}, "spec": {"containers": containers}}
-        self.change("pulumi", template=template)
+    def note(self, event: str) -> None:
+        self.timeline.append(event)
+        if event in self.when:
+            self.when.pop(event)()
 
-    def change(self, manager: str, **spec: Any) -> None:
-        self.spec |= spec
-        assert self.spec["progressDeadlineSeconds"] > self.spec["minReadySeconds"], "it is invalid"
-        fields: Manifest = {"f:spec": {f"f:{name}": {} for name in spec}}
-        self.metadata["managedFields"].append({"manager": manager, "fieldsV1": fields})
-        self.metadata["generation"] += 1
-        self._reconcile()
+    def timestamp(self, clock: float) -> str:
+        return f"{self._epoch + timedelta(seconds=clock):%Y-%m-%dT%H:%M:%SZ}"
 
-    @property
-    def image(self) -> str:
-        return str(self.spec["template"]["spec"]["containers"][0]["image"])
-
-    @property
-    def running(self) -> dict[str, int]:
-        """The number of pods of each image."""
-        return {image: len(pods) for image, pods in self._started.items() if pods}
-
-    def serve(self, path: str, content_type: str = "") -> int:
+    def forward(self, path: str, content_type: str = "", service: str = "api") -> int:
         """Send a request to the next ready pod, as Traefik does. Log and return the status."""
         with self._lock:
-            ready = [(image, n) for image in self._started for n in self._ready(image)]
-            self._turn += 1
-            image, number = ready[self._turn % len(ready)]
-            if image == "hangs":
+            if not (ready := self.deployments[service].ready_pods()):
+                return 503
+            turn = next(self._turns)
+            behaviour, number = ready[turn % len(ready)]
+            if behaviour == "hangs":
                 self.hanging += 1
                 return 524
-            fails = image.startswith("answers-") and urlsplit(path).path == PATH
-            status = int(image.split("-")[1]) if fails else 200
+            fails = behaviour.startswith("answers-") and urlsplit(path).path == PATH
+            status = int(behaviour.split("-")[1]) if fails else 200
             entry = {
-                "StartUTC": self._time(self.clock),
+                "StartUTC": self.timestamp(self.clock),
                 "Duration": 10**6,
+                "ClientHost": f"198.51.100.{turn % 251}",
                 "ServiceAddr": f"10.42.0.{number}:8000",
                 "RequestPath": path,
                 "request_Content-Type": content_type,
@@ -113,142 +128,231 @@ class FakeRollout(FakeCluster):
             return status
 
     def _sleep(self, seconds: float) -> None:
-        assert self.clock < _MAX_SECONDS, "this wait would never end"
-        before = int(self.clock)
-        super()._sleep(seconds)
-        self._reconcile()
-        for path in self.requested_paths * (int(self.clock) - before):
-            self.serve(path)
+        with self._lock:
+            before = int(self.clock)
+            super()._sleep(seconds)
+            for controller in self.deployments.values():
+                controller.reconcile()
+            for path in self.requested_paths * (int(self.clock) - before):
+                self.forward(path)
 
-    # The controllers
-
-    def _reconcile(self) -> None:
-        replicas = self.spec["replicas"]
-        self._started.setdefault(self.image, {})
-        if not self.spec.get("paused"):
-            self._adopt_template()
-            own = self.running.get(self.image, 0)
-            room = replicas + 1 - sum(self.running.values())
-            self._scale(self.image, min(replicas, own + room))
-        for image in self.running.keys() - {self.image}:
-            if not self.spec.get("paused"):
-                spare = max(sum(map(self._available, self._started)) - replicas, 0)
-                self._scale(image, max(self._available(image) - spare, 0))
-            elif self._available(self.image) == replicas:
-                self._scale(image, 0)
-
-    def _adopt_template(self) -> None:
-        """Create the template's ReplicaSet or reuse an old one, and give it the next revision."""
-        if list(self._replica_sets)[-1:] == [self.image]:
+    def _run_job(self, job: Manifest) -> None:
+        if job["kind"] != "Job":
             return
-        about = self._metadata(f"api-{self.image}", self.image)
-        template = self.spec["template"] | {"metadata": {"labels": about["labels"]}}
-        new = {"metadata": about, "spec": {"template": template}}
-        replica_set = self._replica_sets.pop(self.image, new)
-        revision = str(self.metadata["generation"])
-        replica_set["metadata"]["annotations"] = {"deployment.kubernetes.io/revision": revision}
-        replica_set["spec"]["minReadySeconds"] = self.spec["minReadySeconds"]
-        self._replica_sets[self.image] = replica_set
+        name = job["spec"]["template"]["metadata"]["labels"][NAME]
+        fails = self.behaviours.get(name) == "crashes"
+        container = {"name": name, "state": {"terminated": {"exitCode": int(fails)}}}
+        self.add_pod_of(
+            job, phase="Failed" if fails else "Succeeded", containerStatuses=[container]
+        )
+        finish(job, "Failed" if fails else "Complete")
+        self.note(f"the Job {name} has run")
 
-    def _scale(self, image: str, replicas: int) -> None:
-        pods = self._started[image]
-        while len(pods) > replicas:
-            pods.popitem()
-        while len(pods) < replicas:
-            pods[next(self._numbers)] = self.clock
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
+        with self._lock:
+            return super()._respond(request)
 
-    def _ready(self, image: str, seconds: float = 0) -> list[int]:
-        if image in ("crashes", "never-ready"):
+    def _object(
+        self, request: httpx2.Request, key: Key, part: str | None, body: Any
+    ) -> httpx2.Response:
+        plural, _, name = key
+        if (name, part) == ("traefik", "log"):
+            self.note("the access log is read")
+            since = self.clock - int(request.url.params["sinceSeconds"])
+            self.logs[name] = "\n".join(line for at, line in self._access_log if at >= since)
+        response = super()._object(request, key, part, body)
+        if request.method == "DELETE":
+            self.note(f"{name} is deleted")
+        elif (request.method, plural) == ("PATCH", "replicasets"):
+            self.deployments[name.rpartition("-")[0]].scale(name, body["spec"]["replicas"])
+        elif (request.method, plural) == ("PATCH", "deployments"):
+            if isinstance(body, list):  # a JSON patch
+                paths = [operation["path"].split("/") for operation in body]
+                fields = [last for _, section, last in paths if section == "spec"]
+            else:
+                fields = list(body.get("spec", ()))
+            self.deployments[name].written(request.url.params["fieldManager"], fields)
+        return response
+
+
+@dataclass
+class _Version:
+    """A ReplicaSet and its pods."""
+
+    template: Manifest
+    replica_set: Manifest
+    behaviour: str
+    started: dict[int, float] = field(default_factory=dict)
+    """When each pod was created, by its number."""
+
+
+class Controller:
+    """Keeps a Deployment's ReplicaSets, pods and status up to date."""
+
+    def __init__(self, cluster: FakeRollout, deployment: Manifest) -> None:
+        self._cluster = cluster
+        self._deployment = deployment
+        self._name = deployment["metadata"]["name"]
+        self._versions: list[_Version] = []
+        self._state = ""
+
+    @property
+    def spec(self) -> Manifest:
+        spec: Manifest = self._deployment["spec"]
+        return spec
+
+    @property
+    def image(self) -> str:
+        return _image(self.spec["template"])
+
+    @property
+    def running(self) -> dict[str, int]:
+        """The number of pods of each image."""
+        versions = [version for version in self._versions if version.started]
+        return {_image(version.template): len(version.started) for version in versions}
+
+    def apply(self, image: str) -> None:
+        """Change the pod template, as Pulumi does."""
+        self.change("pulumi", template=_template(image))
+
+    def change(self, manager: str, **spec: Any) -> None:
+        self.spec.update(spec)
+        self._deployment["metadata"]["generation"] += 1
+        self.written(manager, spec)
+
+    def written(self, manager: str, fields: Iterable[str]) -> None:
+        """Validate a change of these fields of the spec, record its author, and act on it."""
+        assert self.spec["progressDeadlineSeconds"] > self.spec.get("minReadySeconds", 0)
+        assert _HASH not in self.spec["template"]["metadata"]["labels"]
+        owned: Manifest = {"f:spec": {f"f:{name}": {} for name in fields}}
+        writers = self._deployment["metadata"].setdefault("managedFields", [])
+        writers.append({"manager": manager, "fieldsV1": owned})
+        self.reconcile()
+
+    def scale(self, replica_set: str, replicas: int) -> None:
+        for version in self._versions:
+            if version.replica_set["metadata"]["name"] == replica_set:
+                self._scale(version, replicas)
+        self._cluster.note(f"a ReplicaSet of {self._name} is scaled to {replicas}")
+        self.reconcile()
+
+    def ready_pods(self) -> list[tuple[str, int]]:
+        """Return the behaviour and the number of each ready pod."""
+        versions = self._versions
+        return [(version.behaviour, pod) for version in versions for pod in self._ready(version)]
+
+    def reconcile(self) -> None:
+        new = next((own for own in self._versions if own.template == self.spec["template"]), None)
+        old = [version for version in self._versions if version is not new]
+        if not self.spec.get("paused"):
+            new = new or self._add_version()
+            self._roll(old, new)
+        elif new and self._available(new) == self.spec["replicas"]:
+            for version in old:
+                self._scale(version, 0)
+        if new:
+            new.replica_set["spec"]["minReadySeconds"] = self.spec.get("minReadySeconds", 0)
+        self._publish(len(new.started) if new else 0)
+
+    def _roll(self, old: list[_Version], new: _Version) -> None:
+        if not self._versions or self._versions[-1] is not new:
+            revision = str(self._deployment["metadata"]["generation"])
+            annotations = {"deployment.kubernetes.io/revision": revision}
+            new.replica_set["metadata"]["annotations"] = annotations
+            self._versions = [*old, new]
+        replicas, recreates = self.spec["replicas"], self.spec["strategy"]["type"] == "Recreate"
+        for version in old:
+            spare = max(sum(map(self._available, self._versions)) - replicas, 0)
+            self._scale(version, 0 if recreates else max(self._available(version) - spare, 0))
+        room = max(replicas + 1 - self._total(), 0)
+        self._scale(new, min(replicas, len(new.started) + room))
+
+    def _add_version(self) -> _Version:
+        cluster, template = self._cluster, self.spec["template"]
+        hashed = copy.deepcopy(template)
+        labels = hashed["metadata"]["labels"]
+        labels[_HASH] = f"v{len(self._versions) + 1}"
+        about = {"labels": labels, "creationTimestamp": cluster.timestamp(cluster.clock)}
+        name = f"{self._name}-{labels[_HASH]}"
+        replica_set = cluster.add(ReplicaSet, name, metadata=about, spec={"template": hashed})
+        return _Version(template, replica_set, cluster.behaviours.get(self._name, self.image))
+
+    def _scale(self, version: _Version, replicas: int) -> None:
+        while len(version.started) > replicas:
+            number, _ = version.started.popitem()
+            self._cluster.discard(Pod, f"{self._name}-{number}")
+        while len(version.started) < replicas:
+            self._add_pod(version)
+
+    def _add_pod(self, version: _Version) -> None:
+        cluster, number = self._cluster, next(self._cluster.numbers)
+        name, now = f"{self._name}-{number}", cluster.timestamp(cluster.clock)
+        version.started[number] = cluster.clock
+        status = crash(2, 1)["status"] if version.behaviour == "crashes" else {}
+        labels = version.replica_set["metadata"]["labels"]
+        cluster.add_pod(
+            name,
+            self._name,
+            metadata={"labels": labels, "creationTimestamp": now},
+            spec={"containers": [{"name": self._name, "image": _image(version.template)}]},
+            status=status | {"podIP": f"10.42.0.{number}"},
+        )
+        cluster.logs[name] = f"{now} {LOG}"
+        if version.behaviour == "never-ready":
+            event: Manifest = {"involvedObject": {"name": name}, "lastTimestamp": now}
+            cluster.add(Event, name, reason="Unhealthy", message=PROBE, **event)
+
+    def _ready(self, version: _Version, seconds: float = 0) -> list[int]:
+        if version.behaviour in ("crashes", "never-ready"):
             return []
-        latest = self.clock - _START_SECONDS - seconds
-        return [number for number, started in self._started[image].items() if started <= latest]
+        latest = self._cluster.clock - _START_SECONDS - seconds
+        return [number for number, started in version.started.items() if started <= latest]
 
-    def _available(self, image: str) -> int:
-        return len(self._ready(image, self.spec["minReadySeconds"]))
+    def _available(self, version: _Version) -> int:
+        is_new = version.template == self.spec["template"]
+        spec = self.spec if is_new else version.replica_set["spec"]
+        return len(self._ready(version, spec.get("minReadySeconds", 0)))
 
-    # The API server
+    def _total(self) -> int:
+        return sum(len(version.started) for version in self._versions)
 
-    def _response_for(self, own: Response, method: str, where: str, body: Any) -> Response:
-        url = urlsplit(where)
-        query = dict(parse_qsl(url.query))
-        *_, kind, name = url.path.split("/")
-        if name == "log":
-            return Response(200, self._log(kind, query))
-        if method == "PATCH":
-            self._patch(kind, name, query["fieldManager"], body)
-        else:
-            assert method == "GET"
-        self._publish()
-        return super()._response_for(own, "GET", where, None)
-
-    def _log(self, name: str, query: dict[str, str]) -> str:
-        if name != "traefik":
-            return f"{self._time(0)} {LOG}"
-        since = self.clock - int(query["sinceSeconds"])
-        return "\n".join(line for at, line in self._access_log if at >= since)
-
-    def _patch(self, kind: str, name: str, manager: str, body: Any) -> None:
-        if kind == "replicasets":
-            self._scale(name.removeprefix("api-"), body["spec"]["replicas"])
-        elif isinstance(body, dict):
-            self.change(manager, **body["spec"])
-        else:  # a JSON patch
-            values = {operation["path"]: operation["value"] for operation in body}
-            self.metadata["annotations"] = values.pop("/metadata/annotations")
-            assert "pod-template-hash" not in values["/spec/template"]["metadata"]["labels"]
-            self.change(manager, **{key.removeprefix("/spec/"): values[key] for key in values})
-
-    def _publish(self) -> None:
+    def _publish(self, updated: int) -> None:
+        for version in self._versions:
+            self._publish_version(version)
+        available = sum(map(self._available, self._versions))
         # A Deployment that reuses a ReplicaSet keeps the condition of its last finished rollout.
         stale = {"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}
-        status = {
-            "observedGeneration": self.metadata["generation"],
+        self._deployment["status"] = {
+            "observedGeneration": self._deployment["metadata"]["generation"],
             "conditions": [stale],
-            "replicas": sum(self.running.values()),
-            "updatedReplicas": self.running.get(self.image, 0),
-            "availableReplicas": sum(map(self._available, self._started)),
+            "replicas": self._total(),
+            "updatedReplicas": updated,
+            "availableReplicas": available,
         }
-        deployment = {"metadata": self.metadata, "spec": self.spec, "status": status}
-        self.others = {"deployments/api": deployment}
-        traefik = pod("traefik", "honeydue-1", "DaemonSet", **{NAME: "traefik"})
-        traefik["metadata"] |= {"namespace": SYSTEM, "creationTimestamp": self._time(-600)}
-        self.pods = [traefik]
-        for image, replica_set in self._replica_sets.items():
-            replica_set["spec"]["replicas"] = len(self._started[image])
-            replica_set["status"] = {"readyReplicas": len(self._ready(image))}
-            self.others[f"replicasets/api-{image}"] = replica_set
-            self.pods += self._pods_of(image)
-        for number in range(self.evicted):
-            evicted = self._metadata(f"evicted-{number}", next(iter(self._started)))
-            self.pods.append(
-                {"metadata": evicted, "spec": {"nodeName": ""}, "status": {"phase": "Failed"}}
-            )
-        for number in self._started.get("never-ready", ()):
-            about = {"involvedObject": {"name": f"api-{number}"}, "lastTimestamp": self._time(0)}
-            self.others[f"events/{number}"] = about | {"reason": "Unhealthy", "message": PROBE}
+        state = "rolling out"
+        if self.spec.get("paused"):
+            state = "paused"
+        elif self._total() == updated == available == self.spec["replicas"]:
+            state = "ready" if available else "stopped"
+        if state != self._state:
+            self._state = state
+            self._cluster.note(f"{self._name} is {state}")
 
-    def _listed_pods(self, query: dict[str, list[str]]) -> Response:
-        if query:
-            return super()._listed_pods(query)
-        own = [item for item in self.pods if item["metadata"]["namespace"] == NAMESPACE]
-        return Response(200, json.dumps({"items": own}))
+    def _publish_version(self, version: _Version) -> None:
+        ready, replicas = self._ready(version), len(version.started)
+        version.replica_set["spec"]["replicas"] = replicas
+        version.replica_set["status"] = {"replicas": replicas, "readyReplicas": len(ready)}
+        for number, started in version.started.items():
+            condition = {"type": "Ready", "status": str(number in ready)}
+            condition["lastTransitionTime"] = self._cluster.timestamp(started + _START_SECONDS)
+            pod = self._cluster.stored(Pod, f"{self._name}-{number}")
+            pod["status"]["conditions"] = [condition]
 
-    def _pods_of(self, image: str) -> Iterator[Manifest]:
-        for number, started in self._started[image].items():
-            ready = {"type": "Ready", "status": str(number in self._ready(image))}
-            ready["lastTransitionTime"] = self._time(started + _START_SECONDS)
-            status = crash(2, 1)["status"] if image == "crashes" else {"phase": "Running"}
-            about = self._metadata(f"api-{number}", image)
-            yield {
-                "metadata": about | {"creationTimestamp": self._time(started)},
-                "spec": {"nodeName": "honeydue-1", "containers": [{"name": "api", "image": image}]},
-                "status": status | {"podIP": f"10.42.0.{number}", "conditions": [ready]},
-            }
 
-    def _metadata(self, name: str, image: str = "") -> Manifest:
-        labels = {NAME: "api", "pod-template-hash": image} if image else {NAME: "api"}
-        about = {"name": name, "uid": name, "namespace": NAMESPACE, "labels": labels}
-        return about | {"creationTimestamp": self._time(self.clock)}
+def _template(image: str) -> Manifest:
+    containers = [{"name": "api", "image": image}]
+    return {"metadata": {"labels": {NAME: "api"}}, "spec": {"containers": containers}}
 
-    def _time(self, clock: float) -> str:
-        return f"{self._epoch + timedelta(seconds=clock):%Y-%m-%dT%H:%M:%SZ}"
+
+def _image(template: Manifest) -> str:
+    return str(template["spec"]["containers"][0]["image"])

@@ -1,4 +1,4 @@
-"""Runs the real `__main__.py` in this process, with fake vendors and fake release steps."""
+"""Runs the real `__main__.py` in this process, with fake vendors and a fake cluster."""
 
 from __future__ import annotations
 
@@ -7,44 +7,37 @@ import json
 import os
 import re
 import runpy
+import socket
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
+from lightkube.resources.networking_v1 import Ingress
 
-from honeydue.application.traefik_middlewares import Middlewares
-from honeydue.clients.kubernetes.client import Response
-from honeydue.clients.kubernetes.cluster import Cluster, Node
+from honeydue.application import rollout
+from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
+from honeydue.clients.kubernetes.client import Manifest
 from honeydue.config.operation import Operation
-from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
+from honeydue.release.run import inspection
 from honeydue.release.run.inputs import Request
+from honeydue.release.verification import canary, observation, smoke_test
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY
 from tests.support import sample
+from tests.support.fake_rollout import FakeRollout
 from tests.support.hetzner_cloud import Running, running
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Outputs, Recorded, Recording, record
-from tests.support.steps import Steps
 
 MAIN = REPOSITORY / "__main__.py"
 _recordings: dict[str, Recording] = {}
-
-
-class UnreachableCluster(Cluster):
-    def __init__(self) -> None:
-        pass
-
-    def nodes(self) -> dict[str, Node]:
-        raise UnreachableError("nobody answers")
-
-    def try_request(self, *_: Any, **__: Any) -> Response:
-        return Response(0, "no response")
 
 
 async def nothing(*_: object, **__: object) -> dict[str, Any]:
@@ -59,7 +52,7 @@ class Vendors:
 
 @contextmanager
 def fake_vendors() -> Iterator[Vendors]:
-    """Point the program at empty fake vendors. The cluster is unreachable."""
+    """Point the program at empty fake vendors."""
     token, dns = sample.CONFIG["hcloudToken"], sample.CONFIG["dns"]
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -72,7 +65,7 @@ def fake_vendors() -> Iterator[Vendors]:
         listener = Listener(cloudflare.wsgi_app).start()
         patch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         patch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
-        patch.setattr(access, "shared_client", lambda *_: UnreachableCluster())
+        patch.setenv("XDG_STATE_HOME", folder)  # Failed pods' logs are saved there.
         patch.setattr(chart_job, "wait", nothing)
         patch.setattr(Middlewares, "_validate", nothing)
         try:
@@ -97,12 +90,15 @@ def rerun(
     outputs: Outputs = vendor,
     state: Iterable[Recorded] = (),
     operation: Operation | None = None,
-    steps: Steps | None = None,
+    cluster: FakeRollout | None = None,
     stack: str = "prod",
 ) -> Recording:
-    """Record a run that starts from `state`. The test must use the fixture `vendors`."""
+    """Record a run that starts from `state`. The test must use the fixture `vendors`.
+
+    The cluster's timeline also gets the name of each applied resource, and each public request.
+    """
     assert "HCLOUD_ENDPOINT" in os.environ, "this would query the real vendors"
-    (steps or Steps()).install(monkeypatch)
+    live = cluster or cluster_with(state)
     settings = sample.settings(*changes, stack=stack)
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     entries = [{"id": item.outputs.get("id", item.name), **vars(item)} for item in state]
@@ -112,7 +108,77 @@ def rerun(
         """Pass the state and the operation in the way that `ops` does."""
         runpy.run_path(str(MAIN), {"request": Request(operation, export=lambda: deployment)})
 
-    return record(program, outputs=outputs, preview=preview, stack=stack)
+    def apply(resource: Recorded) -> Mapping[str, Any]:
+        result = outputs(resource)
+        if preview or not resource.custom:
+            return result
+        live.note(resource.name)
+        if not _is_an_object(resource):
+            return result
+        about = resource.inputs["metadata"]
+        identity = f"{about.get('namespace', '')}/{about['name']}".removeprefix("/")
+        about = about | {"uid": f"uid-{resource.name}"}
+        manifest = {**resource.inputs, "metadata": about, **result}
+        identity = manifest.pop("id", identity)
+        live.put(manifest)
+        return manifest | {"id": identity}
+
+    with pytest.MonkeyPatch.context() as patch:
+        _connect(patch, live)
+        return record(program, outputs=apply, preview=preview, stack=stack)
+
+
+def cluster_with(state: Iterable[Recorded], **behaviours: str) -> FakeRollout:
+    """Return a cluster that runs the objects of an earlier run."""
+    cluster = FakeRollout(listed={})  # Pulumi's mocks create no server that could join it.
+    cluster.behaviours = behaviours
+    cluster.start_with(resource.outputs for resource in state if _is_an_object(resource))
+    return cluster
+
+
+def _is_an_object(resource: Recorded) -> bool:
+    return resource.type.startswith("kubernetes:") and not resource.type.endswith("Patch")
+
+
+def _connect(patch: pytest.MonkeyPatch, cluster: FakeRollout) -> None:
+    """Give the program this cluster's API, clock and public URLs."""
+    for module in (access, inspection):  # The mocks' certificates cannot be loaded.
+        patch.setattr(module, "shared_client", lambda _: cluster)
+    cluster.own_the_clock(patch, rollout, canary, observation, smoke_test)
+    for module, seconds in ((rollout, 15), (canary, 30), (observation, 60)):
+        patch.setattr(module, "POLL_SECONDS", seconds)  # Every poll costs CPU time.
+    patch.setattr("honeydue.release.run.run.TRAEFIK_SECONDS", 0)
+    send, resolve = httpx.HTTPTransport.handle_request, socket.getaddrinfo
+
+    def respond(transport: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:
+        if request.url.host == "127.0.0.1":  # a fake vendor
+            return send(transport, request)
+        cluster.note("a public URL is requested")
+        return httpx.Response(_route(cluster, request))
+
+    patch.setattr(httpx.HTTPTransport, "handle_request", respond)
+    patch.setattr(
+        socket, "getaddrinfo", lambda _, *rest, **more: resolve("127.0.0.1", *rest, **more)
+    )
+
+
+def _route(cluster: FakeRollout, request: httpx.Request) -> int:
+    """Return the status from the Ingress with the longest matching path."""
+    routes: dict[str, tuple[Manifest, str]] = {}
+    for name in cluster.names(Ingress):
+        ingress = cluster.stored(Ingress, name)
+        for rule in ingress["spec"]["rules"]:
+            for path in rule["http"]["paths"]:
+                if rule.get("host") == request.url.host and request.url.path.startswith(
+                    path["path"]
+                ):
+                    routes[path["path"]] = (ingress, path["backend"]["service"]["name"])
+    if not routes:
+        return 404
+    ingress, service = routes[max(routes, key=len)]
+    if "-basicauth-" in ingress["metadata"]["annotations"][ANNOTATION]:
+        return 401
+    return cluster.forward(request.url.path, request.headers.get("Content-Type", ""), service)
 
 
 def shows(text: str, secret: str) -> bool:

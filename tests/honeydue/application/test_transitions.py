@@ -20,10 +20,8 @@ from honeydue.config.models import order, services
 from honeydue.config.models.services import PRE_DEPLOY
 from tests.support import sample, sampling
 from tests.support.network_policies import APPLE, FLANNEL, POLICY, is_open
-from tests.support.program import rerun
-from tests.support.provider_outputs import vendor
-from tests.support.recording import Recorded, Recording
-from tests.support.steps import Steps
+from tests.support.program import cluster_with, rerun
+from tests.support.recording import Recording
 
 pytestmark = pytest.mark.usefixtures("vendors")
 
@@ -103,17 +101,18 @@ def test_services_are_ordered_callees_first_or_rejected(declared_services: Servi
 
 
 def deploy(declared_services: Services, state: Recording) -> tuple[Recording, list[str]]:
-    """Run the real program. Return its resources, and the order of resources and steps."""
-    steps = Steps()
-
-    def on_create(resource: Recorded) -> Any:
-        steps.done.append(resource.name)
-        return vendor(resource)
-
+    """Run the real program. Return its resources, and the cluster's timeline."""
+    cluster = cluster_with(state)
+    change = sample.config("services", declared_services)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("honeydue.release.run.run.TRAEFIK_SECONDS", 0)
-        change = sample.config("services", declared_services)
-        return rerun(patch, change, state=state, outputs=on_create, steps=steps), steps.done
+        return rerun(patch, change, state=state, cluster=cluster), cluster.timeline
+
+
+def is_ready_before(timeline: list[str], name: str, event: str) -> bool:
+    """Return True if the service has been applied, and any rollout has finished, by then."""
+    earlier = timeline[: timeline.index(event)]
+    has_finished = f"{name} is ready" in earlier or f"{name} is rolling out" not in timeline
+    return f"workloads-{name}" in earlier and has_finished
 
 
 def needs(callers: Services, callees: Services) -> Iterator[tuple[str, str, int]]:
@@ -155,23 +154,26 @@ def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(
     for need in set(needs(old, old)) - set(needs(new, new)):
         assert need[0] == FLANNEL or not is_open(policies(second).values(), *need)
 
+    for name, removed in product(new, old.keys() - new.keys()):
+        assert is_ready_before(changed, name, f"{removed} is stopped")
+
     for declared_services, recording, done in ((old, first, built), (new, second, changed)):
         opened = {item.urn for item in (*recording.all(POLICY), *recording.all("Service"))}
         for name in declared_services:
             assert opened <= recording.closure(recording.named(f"workloads-{name}"))
-            assert done.index(f"{name} is ready") < done.index("retirement")
-            starts = [done.index(s) for s in (name + PRE_DEPLOY, f"workloads-{name}") if s in done]
+            migration = f"the Job {name}{PRE_DEPLOY} has run"
+            start = migration if migration in done else f"workloads-{name}"
             for callee in (
                 n
                 for n in reached(declared_services, name)
                 if name not in reached(declared_services, n)
             ):
-                assert done.index(f"{callee} is ready") < min(starts)
+                assert is_ready_before(done, callee, start)
         for middleware in recording.all("Middleware"):
             if "-errors-" not in middleware.name:
                 continue
             callee = middleware.inputs["spec"]["errors"]["service"]["name"]
-            assert done.index(f"{callee} is ready") < done.index(middleware.name)
+            assert is_ready_before(done, callee, middleware.name)
 
 
 @pytest.mark.sampled

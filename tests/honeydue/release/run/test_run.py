@@ -3,115 +3,212 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 import pytest
+from lightkube.resources.core_v1 import Secret
 
 from honeydue.application.traefik_middlewares import ANNOTATION
+from honeydue.clients.pulumi.state import ROOT
+from honeydue.config import operation
+from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
 from honeydue.release.planning.plan import Plan
-from honeydue.release.verification.observation import Verification
 from tests.support import sample
-from tests.support.program import rerun, run
+from tests.support.fake_rollout import PATH, FakeRollout
+from tests.support.program import cluster_with, rerun, run
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, Recording
 from tests.support.releases import PASSWORD, USERS
 from tests.support.sample import EVERYTHING, config, env, with_service
-from tests.support.steps import Steps
 
 pytestmark = pytest.mark.usefixtures("vendors")
 
 MIGRATES: Final = with_service("api", preDeploy=["migrate"])
-COMMIT: Final = config("release", "bbbbbbb")
+UNUSED: Final = "honeydue-secrets-bbbbbbbbbb"
+BACKUP: Final = "the Job database has run"
+MIGRATION: Final = "the Job api-pre-deploy has run"
+CANARY: Final = "api is paused"
+SMOKE_TEST: Final = "a public URL is requested"
+OBSERVATION: Final = "the access log is read"
 ORDER: Final = [
-    *("release", "backup", "revision-prepared", "api-pre-deploy"),
-    *("workloads-api", "canary of api", "api is ready"),
-    *("room for worker", "workloads-worker", "worker is ready"),
-    *("smoke test", "observation", "revision-finished", "retirement", "pruning"),
+    *("release", BACKUP, "revision-prepared", MIGRATION),
+    *("workloads-api", CANARY, "api is ready"),
+    *("worker is stopped", "workloads-mailer", "mailer is ready"),
+    *(SMOKE_TEST, OBSERVATION, "revision-finished", f"{UNUSED} is deleted"),
 ]
-LATER_STEPS: Final = (
-    "canary of api",
-    "api is ready",
-    "worker is ready",
-    "smoke test",
-    "observation",
-)
+ALL_AT_ONCE: Final = "a ReplicaSet of api is scaled to 3"
 
 
 def history_of(recording: Recording) -> History:
     return read_history(map(vars, recording))
 
 
-def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -> Recording:
+@pytest.fixture
+def cluster() -> FakeRollout:
+    """Provide the cluster after the first release."""
+    cluster = cluster_with(run(EVERYTHING, MIGRATES))
+    cluster.add(Secret, UNUSED)
+    cluster.logs["database-backup-now-pod"] = "id=1234abcd"
+    return cluster
+
+
+def rename_the_worker(stack: dict[str, Any]) -> None:
+    stack["services"]["mailer"] = stack["services"].pop("worker")
+
+
+def release(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, *more: sample.Change, left_out: str = ""
+) -> Recording:
     """Run a second release. As with `--exclude`, `left_out` keeps its old outputs."""
     before = run(EVERYTHING, MIGRATES)
 
-    def on_create(resource: Recorded) -> Mapping[str, Any]:
-        if not resource.custom:
-            return {}
-        steps.done.append(resource.name)
-        return before.named(left_out).outputs if resource.name == left_out else vendor(resource)
+    def outputs(resource: Recorded) -> Mapping[str, Any]:
+        if resource.custom and resource.name == left_out:
+            return before.named(left_out).outputs
+        return vendor(resource)
 
     changes = (
         EVERYTHING,
         with_service("api", preDeploy=["migrate", "up"]),
-        COMMIT,
+        config("release", "bbbbbbb"),
         env("EMAIL_PORT", "2525"),
+        *more,
     )
-    return rerun(monkeypatch, *changes, state=before, outputs=on_create, steps=steps)
+    return rerun(monkeypatch, *changes, state=before, outputs=outputs, cluster=cluster)
+
+
+def steps_of(cluster: FakeRollout) -> list[str]:
+    """Return the steps in the order of their last event. Some are also measured beforehand."""
+    last = {event: index for index, event in enumerate(cluster.timeline) if event in ORDER}
+    return sorted(last, key=lambda event: last[event])
 
 
 def test_a_release_takes_its_steps_in_order_and_is_recorded(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
 ) -> None:
-    steps = Steps()
-    history = history_of(release(monkeypatch, steps))
-    assert [step for step in steps.done if step in ORDER] == ORDER
-    assert steps.done.index("revision-started") < min(
-        map(steps.done.index, ("hcloud", "cloudflare"))
-    )
+    recording = release(monkeypatch, cluster, rename_the_worker, with_service("admin", cpu="90m"))
+    history, position = history_of(recording), cluster.timeline.index
+    assert steps_of(cluster) == ORDER
+    assert position("revision-started") < min(position("hcloud"), position("cloudflare"))
+    assert max(position(SMOKE_TEST), position(OBSERVATION)) < position(MIGRATION), "the baselines"
     assert [str(record) for record in history.revisions] == [
         "revision 1 (237c6b8)",
         "revision 2 (bbbbbbb)",
     ]
-    assert history.revisions[1].changed == (
-        "environment.EMAIL_PORT",
-        "release",
-        "services.api.preDeploy",
-    )
+    changed = set(history.revisions[1].changed)
+    assert {"environment.EMAIL_PORT", "release", "services.api.preDeploy"} <= changed
     assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
     assert not history.unfinished_deploys
-    assert "canary of admin" in steps.done
-    assert "all pods at once" not in steps.done, "only a rollback may"
+    assert "admin is paused" in cluster.timeline
+    assert_that_a_kill_after_any_checkpoint_loses_no_revision(recording)
+
+
+def assert_that_a_kill_after_any_checkpoint_loses_no_revision(recording: Recording) -> None:
+    checkpoints = [resource for resource in recording if resource.name.startswith("revision-")]
+    results = [("pending", ""), ("pending", "1234abcd"), ("deployed", "1234abcd")]
+    for written, expected in enumerate(results, start=1):
+        history = read_history(map(vars, [*run(EVERYTHING, MIGRATES), *checkpoints[:written]]))
+        first, second = history.revisions
+        assert (second.status, second.backup) == expected
+        assert len(history.releases_of([first, second])) == 2
 
 
 @pytest.mark.parametrize(
-    "failing",
+    ("variable", "skipped"), [(operation.NO_BACKUP, BACKUP), (operation.NO_MIGRATION, MIGRATION)]
+)
+def test_an_override_skips_only_its_own_step(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, variable: str, skipped: str
+) -> None:
+    monkeypatch.setenv(variable, "1")
+    release(monkeypatch, cluster, rename_the_worker)
+    assert steps_of(cluster) == [step for step in ORDER if step != skipped]
+
+
+def test_a_release_without_verification_must_still_pass_the_smoke_test(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    monkeypatch.setenv(operation.NO_VERIFY, "1")
+    cluster.behaviours["api"] = "answers-500"
+    with pytest.raises(OpsError, match="the smoke test failed"):
+        release(monkeypatch, cluster, rename_the_worker, with_service("api", healthcheck=PATH))
+    assert steps_of(cluster) == [step for step in ORDER[:-1] if step not in (CANARY, OBSERVATION)]
+
+
+@pytest.mark.parametrize(
+    ("name", "behaviour", "cause", "next_step"),
     [
-        "backup",
-        "api-pre-deploy",
-        *(pytest.param(step, marks=pytest.mark.gate) for step in LATER_STEPS),
+        ("api-pre-deploy", "crashes", "preDeploy of api", "workloads-api"),
+        pytest.param("database", "crashes", "backup failed", MIGRATION, marks=pytest.mark.gate),
+        pytest.param(
+            "api", "answers-500", "was rejected", "workloads-worker", marks=pytest.mark.gate
+        ),
+        pytest.param("worker", "crashes", "worker: its", SMOKE_TEST, marks=pytest.mark.gate),
     ],
 )
-def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
-    steps = Steps(failing)
-    with pytest.raises(OpsError, match=f"{failing} has failed"):
-        release(monkeypatch, steps)
-    expected = [*ORDER[: ORDER.index(failing)], "revision-finished"]
-    assert [step for step in steps.done if step in ORDER] == expected
-
-
-@pytest.mark.parametrize("left_out", ["revision-started", "release", "configuration-config-api"])
-def test_a_targeted_run_rolls_nothing_out_without_its_migration(
-    monkeypatch: pytest.MonkeyPatch, left_out: str
+def test_nothing_follows_a_step_that_fails(
+    monkeypatch: pytest.MonkeyPatch,
+    cluster: FakeRollout,
+    *,
+    name: str,
+    behaviour: str,
+    cause: str,
+    next_step: str,
 ) -> None:
-    steps = Steps()
+    cluster.behaviours[name] = behaviour
+    cluster.requested_paths = [PATH] * 2
+    with pytest.raises(OpsError, match=cause):
+        release(monkeypatch, cluster)
+    assert next_step not in cluster.timeline[cluster.timeline.index("release") :]
+    assert steps_of(cluster)[-1] == "revision-finished"
+
+
+@pytest.mark.parametrize(
+    "left_out",
+    [
+        pytest.param("revision-started", marks=pytest.mark.gate),
+        "release",
+        "configuration-config-api",
+    ],
+)
+def test_a_targeted_run_rolls_nothing_out_without_its_migration(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, left_out: str
+) -> None:
     cause = "--target cannot deploy" if left_out == "revision-started" else f"{left_out} failed"
     with pytest.raises(OpsError, match=cause):
-        release(monkeypatch, steps, left_out)
-    assert not {"workloads-api", "workloads-worker"} & set(steps.done)
+        release(monkeypatch, cluster, left_out=left_out)
+    assert not {"workloads-api", "workloads-worker"} & set(cluster.timeline)
+
+
+@pytest.mark.gate
+def test_a_worker_that_is_stopped_during_the_canary_stays_stopped(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    worker = cluster.deployments["worker"]
+    cluster.when[CANARY] = lambda: worker.change("kubectl", replicas=0)
+    with pytest.raises(OpsError, match="worker was changed manually"):
+        release(monkeypatch, cluster)
+    assert "api is ready" in cluster.timeline
+    assert worker.running == {}
+
+
+@pytest.mark.gate
+def test_a_rollback_starts_all_pods_at_once_and_an_unavailable_service_first(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    second = release(monkeypatch, cluster)
+    root = replace(second.resources[0], type=ROOT, urn="", outputs=second.exports)
+    for replicas in (0, 1):  # Its new pod is not available yet.
+        cluster.deployments["worker"].change("kubectl", replicas=replicas)
+    rollback = Restore(action="rollback", revision=1)
+    recording = rerun(monkeypatch, state=[root, *second], operation=rollback, cluster=cluster)
+    api = recording.named("workloads-api").urn
+    assert api not in recording.closure(recording.named("workloads-worker"))
+    assert api in recording.closure(recording.named("workloads-admin"))
+    assert ALL_AT_ONCE in cluster.timeline
 
 
 @pytest.mark.parametrize(
@@ -142,19 +239,14 @@ def test_the_summary_lists_services_whose_pod_templates_change(change: sample.Ch
 def test_a_release_whose_service_still_fails_is_recorded_but_does_not_exit_with_0(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    class StillFailing(Steps):
-        def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
-            def finish(verification: Verification, _: object) -> str:
-                verification.failing_services.append("api")
-                return ""
-
-            super().install(monkeypatch)
-            monkeypatch.setattr(Verification, "finish", finish)
-
+    cluster = cluster_with(run(EVERYTHING, MIGRATES), api="answers-500")
+    cluster.requested_paths = [PATH]
+    for _ in range(60):
+        cluster.forward(PATH)
     with pytest.raises(
         OpsError, match=r"revision 2 .* is deployed, but requests to api still fail"
     ):
-        release(monkeypatch, StillFailing())
+        release(monkeypatch, cluster)
 
 
 @pytest.mark.gate
@@ -174,18 +266,12 @@ def test_a_password_comes_before_its_route_which_keeps_its_name() -> None:
         assert "-retry-" in last, "a protected path could fall through to this route"
 
 
-def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.gate
+def test_a_deploy_of_an_earlier_template_still_starts_with_one_pod(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
 ) -> None:
-    before = run(EVERYTHING, MIGRATES)
-    checkpoints = [
-        resource
-        for resource in release(monkeypatch, Steps())
-        if resource.name.startswith("revision-")
-    ]
-    results = [("pending", ""), ("pending", "1234abcd"), ("deployed", "1234abcd")]
-    for written, expected in enumerate(results, start=1):
-        history = read_history(map(vars, [*before, *checkpoints[:written]]))
-        first, second = history.revisions
-        assert (second.status, second.backup) == expected
-        assert len(history.releases_of([first, second])) == 2
+    second = release(monkeypatch, cluster)
+    cluster.timeline.clear()
+    rerun(monkeypatch, EVERYTHING, MIGRATES, state=second, cluster=cluster)
+    assert CANARY in cluster.timeline
+    assert ALL_AT_ONCE not in cluster.timeline

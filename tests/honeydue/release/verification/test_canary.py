@@ -154,7 +154,7 @@ def test_a_service_with_one_pod_keeps_it_while_its_canary_is_judged(cluster: Fak
 @pytest.fixture
 def simulate(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Simulate:
     def simulated(image: str = "old", replicas: int = 3) -> FakeRollout:
-        cluster = FakeRollout(image, replicas)
+        cluster = FakeRollout.with_api(image, replicas)
         cluster.own_the_clock(monkeypatch, rollout, canary, observation)
         return cluster
 
@@ -169,12 +169,12 @@ def deploy(cluster: FakeRollout, image: str, plan: Plan | None = None) -> None:
     paths = smoke_test.required_paths(smoke_test.checks(plan.settings.services))
     verification = Verification(cluster, plan, paths)
     verification.start(no_report)
-    cluster.apply(image)
+    cluster.api.apply(image)
     verification.roll_out("api", no_report)
 
 
 def timing(cluster: FakeRollout) -> tuple[int, int]:
-    return cluster.spec["minReadySeconds"], cluster.spec["progressDeadlineSeconds"]
+    return cluster.api.spec["minReadySeconds"], cluster.api.spec["progressDeadlineSeconds"]
 
 
 def kinds_of_findings(cluster: FakeRollout) -> list[Kind]:
@@ -188,13 +188,13 @@ def test_a_rejected_canary_is_removed_and_no_old_pod_is_replaced(
     cluster = simulate(replicas=replicas)
     cluster.requested_paths = [f"{PATH}?token=in-the-query"] * 2
     old_pods = rollout.new_and_old_pods(cluster, "api")[0]
-    cluster.change("pulumi", minReadySeconds=1)  # The rollout would finish before the verdict.
+    cluster.api.change("pulumi", minReadySeconds=1)  # The rollout would finish before the verdict.
     with pytest.raises(ReleaseError, match=f"(?s)GET {PATH}.*{LOG}") as rejection:
         deploy(cluster, image)
     assert rejection.value.service == "api"
     assert "in-the-query" not in str(rejection.value)
     assert rollout.new_and_old_pods(cluster, "api") == (old_pods, [])
-    assert cluster.spec["progressDeadlineSeconds"] == 60
+    assert cluster.api.spec["progressDeadlineSeconds"] == 60
     assert kinds_of_findings(cluster) == []
 
 
@@ -203,14 +203,17 @@ def test_a_canary_with_the_errors_of_the_old_pod_is_promoted(simulate: Simulate)
     cluster.requested_paths = [PATH, "/", "/"]
     before = timing(cluster)
     deploy(cluster, "answers-500-new")
-    assert cluster.running == {"answers-500-new": 1}
+    assert cluster.api.running == {"answers-500-new": 1}
     assert kinds_of_findings(cluster) == []
     assert timing(cluster) == before
 
 
 def test_evicted_pods_do_not_excuse_a_canary_that_hangs(simulate: Simulate) -> None:
     cluster = simulate()
-    cluster.requested_paths, cluster.evicted = [PATH] * 3, 10
+    cluster.requested_paths = [PATH] * 3
+    old = {"labels": {rollout.TEMPLATE_HASH: rollout.template_hash(cluster, "api")}}
+    for number in range(10):
+        cluster.add_pod(f"evicted-{number}", "api", metadata=old, status={"phase": "Failed"})
     with pytest.raises(ReleaseError, match="hangs"):
         deploy(cluster, "hangs")
     assert cluster.hanging <= 25
@@ -224,7 +227,7 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     cluster = simulate(replicas=1)
 
     def respond(_: object, request: httpx.Request) -> httpx.Response:
-        return httpx.Response(cluster.serve(request.url.path, request.headers["Content-Type"]))
+        return httpx.Response(cluster.forward(request.url.path, request.headers["Content-Type"]))
 
     def without_a_thread(target: Callable[..., None], args: Any, **_: bool) -> SimpleNamespace:
         return SimpleNamespace(start=lambda: target(*args))
@@ -235,9 +238,9 @@ def test_smoke_test_paths_protect_a_production_without_traffic(
     plan = after({}).plan(edited(RELEASE, {"services.api.smokeTest": [PATH]}))
     with pytest.raises(ReleaseError, match=r"services\.api\.smokeTest\n"):
         deploy(cluster, image, plan)
-    assert cluster.running == {"old": 1}
+    assert cluster.api.running == {"old": 1}
     deploy(cluster, "fixed", plan)
-    assert cluster.running == {"fixed": 1}
+    assert cluster.api.running == {"fixed": 1}
 
 
 @pytest.mark.parametrize(("recovery", "replicas"), [("rollback", 1), ("deploy", 1), ("deploy", 3)])
@@ -256,34 +259,36 @@ def test_an_interrupted_canary_is_reported_and_the_next_run_removes_it(
     production = after({}).run(after({}).plan(RELEASE), "is killed")
     plan = production.plan_rollback() if recovery == "rollback" else production.plan(RELEASE)
     Verification(cluster, plan).start(no_report)
-    assert (cluster.image, cluster.running) == ("old", {"old": replicas})
+    assert (cluster.api.image, cluster.api.running) == ("old", {"old": replicas})
     assert kinds_of_findings(cluster) == []
     assert timing(cluster) == before
 
 
 def test_a_canary_that_version_3_2_has_left_gets_the_default_deadline(simulate: Simulate) -> None:
     cluster, year = simulate(replicas=1), 365 * 24 * 3600
-    cluster.apply("new")
-    cluster.change(CLIENT_NAME, paused=True, minReadySeconds=year, progressDeadlineSeconds=year + 1)
+    cluster.api.apply("new")
+    cluster.api.change(
+        CLIENT_NAME, paused=True, minReadySeconds=year, progressDeadlineSeconds=year + 1
+    )
     assert canary.abort(cluster, "api")
     assert timing(cluster) == (5, ROLLOUT_SECONDS)
 
 
 def test_a_rollout_that_was_paused_manually_is_not_taken_for_a_canary(simulate: Simulate) -> None:
     cluster = simulate()
-    cluster.apply("new")
-    cluster.change("kubectl-rollout", paused=True)
+    cluster.api.apply("new")
+    cluster.api.change("kubectl-rollout", paused=True)
     production = after({}).run(after({}).plan(RELEASE), "is killed")
     Verification(cluster, production.plan(RELEASE)).start(no_report)
-    assert cluster.image == "new"
+    assert cluster.api.image == "new"
     assert kinds_of_findings(cluster) == [Kind.POD]
 
 
 def test_a_manual_change_during_the_canary_stops_the_deploy_and_is_kept(simulate: Simulate) -> None:
     cluster = simulate(replicas=1)
     before = timing(cluster)
-    cluster.later[5] = lambda: cluster.apply("hotfix")
+    cluster.later[5] = lambda: cluster.api.apply("hotfix")
     with pytest.raises(OpsError):
         deploy(cluster, "new")
-    assert (cluster.image, cluster.spec["paused"]) == ("hotfix", True)
+    assert (cluster.api.image, cluster.api.spec["paused"]) == ("hotfix", True)
     assert timing(cluster) == before, "`kubectl rollout resume` could never finish"
