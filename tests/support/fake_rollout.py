@@ -1,8 +1,8 @@
 """A `FakeApi` with controllers, a Traefik and users, which all follow its simulated clock.
 
-A Job finishes at once. A Deployment does what kubernetes/pkg/controller/deployment does with
-`Recreate`, or with `maxSurge: 1` and `maxUnavailable: 0`. A pod's image, or else its service's
-entry in `behaviours`, determines how it behaves:
+A Job succeeds at once, or crashes after a while. A Deployment does what
+kubernetes/pkg/controller/deployment does with `Recreate`, or with `maxSurge: 1` and
+`maxUnavailable: 0`. A pod behaves as its service's entry in `behaviours` says, or else its image:
 
     crashes       it exits at once, again and again
     never-ready   its readiness probe fails
@@ -23,17 +23,21 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import httpx2
+from lightkube.models.core_v1 import PodStatus
 from lightkube.resources.apps_v1 import ReplicaSet
 from lightkube.resources.core_v1 import Event, Pod
 
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, SYSTEM, Manifest
 from tests.support.fake_api import FakeApi, Key, finish
+from tests.support.fake_cluster import typed
 from tests.support.pod_statuses import crash
 
 PATH: Final = "/api/tasks/"
 LOG: Final = "the last line of the log"
 PROBE: Final = "Readiness probe failed: HTTP probe failed with statuscode: 503"
 _START_SECONDS: Final = 2
+_FAILING_JOB_SECONDS: Final = 150
+"""Enough polls for a step that does not wait for the Job to overtake it."""
 _HASH: Final = "pod-template-hash"
 
 
@@ -140,11 +144,17 @@ class FakeRollout(FakeApi):
         if job["kind"] != "Job":
             return
         name = job["spec"]["template"]["metadata"]["labels"][NAME]
-        fails = self.behaviours.get(name) == "crashes"
+        pod = self.add_pod_of(job, phase="Running")
+        if self.behaviours.get(name) == "crashes":
+            end = self.clock + _FAILING_JOB_SECONDS
+            self.later[end] = lambda: self._finish_job(name, job, pod, fails=True)
+        else:
+            self._finish_job(name, job, pod, fails=False)
+
+    def _finish_job(self, name: str, job: Manifest, pod: Manifest, *, fails: bool) -> None:
         container = {"name": name, "state": {"terminated": {"exitCode": int(fails)}}}
-        self.add_pod_of(
-            job, phase="Failed" if fails else "Succeeded", containerStatuses=[container]
-        )
+        status = {"phase": "Failed" if fails else "Succeeded", "containerStatuses": [container]}
+        pod["status"] = typed(PodStatus, status).to_dict()
         finish(job, "Failed" if fails else "Complete")
         self.note(f"the Job {name} has run")
 

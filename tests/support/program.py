@@ -19,7 +19,7 @@ import httpx
 import pytest
 from lightkube.resources.networking_v1 import Ingress
 
-from honeydue.application import rollout
+from honeydue.application import job_runs, rollout
 from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
 from honeydue.clients.kubernetes.client import Manifest
 from honeydue.config.operation import Operation
@@ -144,7 +144,7 @@ def _connect(patch: pytest.MonkeyPatch, cluster: FakeRollout) -> None:
     """Give the program this cluster's API, clock and public URLs."""
     for module in (access, inspection):  # The mocks' certificates cannot be loaded.
         patch.setattr(module, "shared_client", lambda _: cluster)
-    cluster.own_the_clock(patch, rollout, canary, observation, smoke_test)
+    cluster.own_the_clock(patch, job_runs, rollout, canary, observation, smoke_test)
     for module, seconds in ((rollout, 15), (canary, 30), (observation, 60)):
         patch.setattr(module, "POLL_SECONDS", seconds)  # Every poll costs CPU time.
     patch.setattr("honeydue.release.run.run.TRAEFIK_SECONDS", 0)

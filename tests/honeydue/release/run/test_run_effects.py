@@ -76,6 +76,8 @@ class Production:
         self.skipped = ""
         """The name of the resource that Pulumi skips, as with `--exclude`."""
         self.applied: dict[str, Recorded] = {}
+        self.resolved: list[str] = []
+        """The Jobs whose steps have let the following resources proceed."""
         for name in (DECLARED, UNUSED):
             cluster.add(Secret, name)
         self.worker = self.add_singleton("worker")
@@ -124,8 +126,10 @@ class Production:
             options = pulumi.ResourceOptions(parent=parent, depends_on=ready)
             secret = core.Secret("secret", metadata={"name": DECLARED}, opts=options)
             done = release.back_up({}, secret)
+            pulumi.Output.from_input(done).apply(lambda _: self.resolved.append(BACKUP))
             for job in services.pre_deploy_jobs(plan.settings.services):
                 done = release.migrate(job, [done])
+                pulumi.Output.from_input(done).apply(lambda _: self.resolved.append(MIGRATION))
             done = release.prepare_rollout(plan.settings.services["worker"], [done])
             options = pulumi.ResourceOptions(parent=parent, depends_on=[done])
             spec: apps.DeploymentSpecArgsDict = {"selector": {}, "template": {}}
@@ -273,6 +277,7 @@ def test_nothing_is_rolled_out_or_cleaned_up_after_a_failed_job(
         production.up(new_commit())
     credentials = {"database-login-backup", "database-bucket-backup"}
     assert production.cluster.changed_since(before) == jobs | credentials
+    assert set(production.resolved) == jobs - {job}
     assert "worker" not in production.applied
     stored = production.applied["revision-finished"].inputs["input"]["revisions"]
     assert json.loads(stored[-1])["status"] == "failed"
