@@ -13,12 +13,14 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from pydantic.alias_generators import to_camel
+
 from honeydue.config import stacks
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models import preset, variables
 from honeydue.config.models.preset import SECRETS
-from honeydue.config.models.services import ALL, REDIS, Build, ServiceConfig
+from honeydue.config.models.services import ALL, INHERITED_FIELDS, REDIS, Build, ServiceConfig
 from honeydue.config.models.validators import VARIABLE
 from honeydue.config.models.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
@@ -49,7 +51,7 @@ _OF_THE_TEMPLATE: Final = (
 )
 """Service settings that keep their value in the stack file, unless the old cluster sets them."""
 _DEFAULTS: Final = {field.alias: field.default for field in ServiceConfig.model_fields.values()}
-_INHERITED: Final = ("secrets", "calls", "egress", "user", "writable", "cpu", "memory", "disk")
+_INHERITED: Final = [to_camel(name) for name in INHERITED_FIELDS]
 # Validated even if inherited: the old cluster is on a different network, and its admin panel did
 # not read this URL at runtime.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}

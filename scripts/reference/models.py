@@ -14,7 +14,13 @@ from typing import Annotated, Any, Final, Union, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from honeydue.config.models.base import Section
-from honeydue.config.models.services import Middleware, Service, ServiceConfig
+from honeydue.config.models.services import (
+    INHERITED_FIELDS,
+    MERGED_FIELDS,
+    Middleware,
+    Service,
+    ServiceConfig,
+)
 from honeydue.config.models.settings import Settings
 
 UNIONS: Final = (Union, UnionType)
@@ -52,7 +58,14 @@ def settings_of(model: type[Section]) -> Iterator[Setting]:
         if model is Middleware and name in ("kind", "options"):  # written as `kind: options`
             continue
         prefix = "honeydue:" if model is Settings and ":" not in str(field.alias) else ""
-        yield Setting(f"{prefix}{field.alias}", field, docstrings(model)[name])
+        description = docstrings(model)[name]
+        if model is ServiceConfig and name == "extends":
+            description += f" Inherited: {_keys(INHERITED_FIELDS)}. Merged: {_keys(MERGED_FIELDS)}."
+        yield Setting(f"{prefix}{field.alias}", field, description)
+
+
+def _keys(service_fields: list[str]) -> str:
+    return ", ".join(f"`{ServiceConfig.model_fields[name].alias}`" for name in service_fields)
 
 
 def unwrap(annotation: Any) -> tuple[Any, list[Any]]:

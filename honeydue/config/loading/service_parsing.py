@@ -15,6 +15,8 @@ from honeydue.config.models import order
 from honeydue.config.models.base import REMOVE, Advice, Error, Place, errors_of
 from honeydue.config.models.services import (
     IMAGE,
+    INHERITED_FIELDS,
+    MERGED_FIELDS,
     PRE_DEPLOY,
     REDIS,
     REDIS_COPIES,
@@ -22,6 +24,7 @@ from honeydue.config.models.services import (
     REDIS_STANDBY,
     SERVICE_NAME,
     SERVICE_URL,
+    TRAITS,
     Build,
     Service,
     ServiceConfig,
@@ -37,10 +40,6 @@ RESERVED: Final = (
     *("database-backup", "database-verify", "database-restore"),
 )
 _SOURCES: Final = ("build", "image", "extends")
-_INHERITED: Final = (
-    *("build", "image", "entrypoint", "secrets", "database", "calls", "egress"),
-    *("user", "writable", "cpu", "memory", "disk"),
-)
 _NO_VOLUMES: Final = (
     "requests a volume, which is not supported: its data would be lost when a node is rebuilt",
     Advice("remove it. Use a bucket or a managed service; for temporary files, use writable"),
@@ -162,11 +161,11 @@ def _complete(name: str, configs: Mapping[str, ServiceConfig], zone: str, suffix
     config = configs[name]
     fields = dict(config)
     if base := configs.get(config.extends or ""):
-        fields |= {
-            key: getattr(base, key) for key in _INHERITED if key not in config.model_fields_set
-        }
-        fields["environment"] = base.environment | config.environment
-        fields["files"] = base.files | config.files
+        for key in INHERITED_FIELDS:
+            if key not in config.model_fields_set:
+                fields[key] = getattr(base, key)
+        for key in MERGED_FIELDS:
+            fields[key] = getattr(base, key) | fields[key]
     fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in config.hosts)
     fields["middlewares"] = tuple(
         entry.model_copy(
@@ -219,9 +218,9 @@ def _commit(name: str, build: Build) -> Iterator[Error]:
 def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterator[Error]:
     has_health_path = str(written.get("healthcheck")) == config.health_path
     if config.schedule:
-        for field in ("port", "expose", "hosts", "healthcheck", "primary", "replicas", "singleton"):
-            if field in written:
-                yield (field,), "does not apply to a service with a schedule", REMOVE
+        for name, field in ServiceConfig.model_fields.items():
+            if field.alias in written and not TRAITS[name].cron:
+                yield (str(field.alias),), "does not apply to a service with a schedule", REMOVE
     elif "port" not in written and (config.hosts or config.expose or has_health_path):
         yield ("port",), "is missing: hosts, expose and a healthcheck path need it", ""
     if {80, config.port} & set(config.expose):

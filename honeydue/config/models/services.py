@@ -9,6 +9,7 @@ import json
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from pydantic import (
@@ -72,6 +73,7 @@ HostAndPath = Annotated[
         'a name such as app, or "@" for the domain itself, with a path if needed',
     ),
 ]
+Schedule = Annotated[str, AfterValidator(validators.cron_expression)]
 Cpu = Annotated[
     str, BeforeValidator(_number_as_text), text(r"\d+m|\d+(\.\d{1,3})?", "cores, such as 250m or 2")
 ]
@@ -227,95 +229,176 @@ class RequiredRequest(Section):
         return {"path": given} if isinstance(given, str) else given
 
 
+@dataclass(frozen=True, kw_only=True)
+class Traits:
+    """How the program treats a field of `ServiceConfig`. Every field must declare them."""
+
+    extends: Literal["inherit", "merge", "ignore"]
+    """What a service does with the value of the service that it extends. "merge" is for maps."""
+    pre_deploy: bool
+    """Whether the `preDeploy` Job keeps the service's value. Otherwise it gets the default."""
+    cron: bool
+    """Whether a service with a `schedule` may set the field."""
+    hashed: bool
+    """Whether every change of the value replaces the pods, so that it belongs in `Release.pods`.
+
+    That hash is stored, so never change this for an existing field. A default is not hashed. The
+    image, and fields that only partly reach the pod, are handled in release/history/release.py.
+    """
+
+
 class ServiceConfig(Section):
     """One service, as written in the stack file."""
 
-    build: Build | None = None
+    build: Annotated[
+        Build | None, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
+    ] = None
     """Builds the image from a Dockerfile. `{}` builds the one in the repository root. Set exactly
     one of `build`, `image` and `extends`."""
-    image: Image | None = None
+    image: Annotated[
+        Image | None, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
+    ] = None
     """Existing image to run, pinned by digest: `name:tag@sha256:digest`."""
-    extends: ServiceName | None = None
-    """Service from which to inherit the image, `entrypoint`, `secrets`, `database`, `calls`,
-    `egress`, `user`, `writable`, `cpu`, `memory` and `disk`. `environment` and `files` are
-    merged."""
-    entrypoint: Words = ()
+    extends: Annotated[
+        ServiceName | None, Traits(extends="ignore", pre_deploy=True, cron=True, hashed=False)
+    ] = None
+    """Service whose image and settings this one is based on."""
+    entrypoint: Annotated[
+        Words, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)
+    ] = ()
     """Replaces the image's ENTRYPOINT and discards its CMD, as in Compose. Default: from the
     image."""
-    command: Words = ()
+    command: Annotated[
+        Words, Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
+    ] = ()
     """Replaces the image's CMD, as in Compose. Default: from the image."""
-    pre_deploy: PreDeploy | None = None
+    pre_deploy: Annotated[
+        PreDeploy | None, Traits(extends="ignore", pre_deploy=False, cron=True, hashed=False)
+    ] = None
     """Job that must succeed before the rollout, such as a database migration. A list is shorthand
     for `{ command: [...] }`."""
-    schedule: Annotated[str, AfterValidator(validators.cron_expression)] | None = Field(
-        default=None, examples=["'0 3 * * *'"]
-    )
+    schedule: Annotated[
+        Schedule | None, Traits(extends="ignore", pre_deploy=False, cron=True, hashed=False)
+    ] = Field(default=None, examples=["'0 3 * * *'"])
     """Cron expression, in UTC. The service runs as a CronJob, one run at a time."""
-    suspend: Boolean = False
+    suspend: Annotated[
+        Boolean, Traits(extends="ignore", pre_deploy=False, cron=True, hashed=False)
+    ] = False
     """Pauses the `schedule`. A run in progress finishes, and missed runs are skipped."""
-    replicas: Integer = Field(default=1, ge=0)
+    replicas: Annotated[
+        Integer, Traits(extends="ignore", pre_deploy=False, cron=False, hashed=False)
+    ] = Field(default=1, ge=0)
     """Number of pods."""
-    singleton: Boolean = False
+    singleton: Annotated[
+        Boolean, Traits(extends="ignore", pre_deploy=False, cron=False, hashed=False)
+    ] = False
     """Stops the old pod before the new one starts during a rollout. It allows only one replica."""
-    primary: Boolean = False
+    primary: Annotated[
+        Boolean, Traits(extends="ignore", pre_deploy=False, cron=False, hashed=True)
+    ] = False
     """Marks the one service that rolls out first, and has a higher pod priority."""
-    port: Integer | None = Field(default=None, ge=1, le=65535, examples=["8080"])
+    port: Annotated[
+        Integer | None, Traits(extends="ignore", pre_deploy=False, cron=False, hashed=True)
+    ] = Field(default=None, ge=1, le=65535, examples=["8080"])
     """HTTP port that the container listens on. It is also passed as the variable `PORT`."""
-    expose: Ports = ()
+    expose: Annotated[
+        Ports, Traits(extends="ignore", pre_deploy=True, cron=False, hashed=False)
+    ] = ()
     """Additional ports for the services that call this one. They are not routed from any host."""
-    healthcheck: str | tuple[str, ...] = "/"
+    healthcheck: Annotated[
+        str | tuple[str, ...], Traits(extends="ignore", pre_deploy=False, cron=False, hashed=True)
+    ] = "/"
     """With a `port`: the HTTP path to probe, using the first host as `Host` and
     `X-Forwarded-Proto: https`. Without a `port`: an optional command, as a list, that must exit
     with 0 within 15 seconds. Compose's `CMD` and `CMD-SHELL` prefixes are accepted. After the
     command fails three times, 30 seconds apart, the container is restarted."""
-    smoke_test: tuple[RequiredRequest, ...] = ()
+    smoke_test: Annotated[
+        tuple[RequiredRequest, ...],
+        Traits(extends="ignore", pre_deploy=False, cron=True, hashed=False),
+    ] = ()
     """Paths that must return 2xx to a GET, without a redirect. Choose one that uses the database.
     `{ path: /api/tasks/, login: true }` sends `honeydue:smokeTestHeader`. A deploy requests them on
     the canary and after the rollout, and so do `ops status` and the heartbeat, which keeps a
     serverless database awake. With `[]`, `ops init` does not ask."""
-    hosts: tuple[HostAndPath, ...] = ()
+    hosts: Annotated[
+        tuple[HostAndPath, ...],
+        Traits(extends="ignore", pre_deploy=False, cron=False, hashed=False),
+    ] = ()
     """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
     itself. A path prefix may follow, as in `"@/ingest"`."""
-    middlewares: tuple[Middleware, ...] = ()
+    middlewares: Annotated[
+        tuple[Middleware, ...], Traits(extends="ignore", pre_deploy=True, cron=True, hashed=False)
+    ] = ()
     """Traefik middlewares that requests pass through, in order. Each entry has one middleware and
     its options, such as `{ rateLimit: { average: 5 } }`."""
-    calls: tuple[ServiceName, ...] = ()
+    calls: Annotated[
+        tuple[ServiceName, ...], Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
+    ] = ()
     """Services that this one may connect to, at `http://NAME`. Listing `redis` deploys Redis and
     provides the secrets `REDIS_URL` and `REDIS_PASSWORD`."""
-    egress: Ports = ()
+    egress: Annotated[
+        Ports, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
+    ] = ()
     """TCP ports that the service may connect to outside the cluster, in addition to 443 and the
     port of its `database`."""
-    reads_pods: Boolean = False
+    reads_pods: Annotated[
+        Boolean, Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
+    ] = False
     """Allows the service to list the pods in its namespace and read their logs."""
-    environment: Variables = {}
+    environment: Annotated[
+        Variables, Traits(extends="merge", pre_deploy=True, cron=True, hashed=True)
+    ] = {}
     """Environment variables of this service. `$(NAME)` expands to another variable or a secret,
     and `$$` to `$`. Quote values such as `"1.10"`, which YAML would read as numbers."""
-    secrets: Literal["all"] | tuple[str, ...] = ()
+    secrets: Annotated[
+        Literal["all"] | tuple[str, ...],
+        Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True),
+    ] = ()
     """Names in `honeydue:secrets` to pass as environment variables. `all` passes every secret, and
     also `honeydue:environment`."""
-    database: dict[VariableName, DatabaseForm] = {}
+    database: Annotated[
+        dict[VariableName, DatabaseForm],
+        Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True),
+    ] = {}
     """Secret variables that are filled from the database settings. Each value is `host`, `port`,
     `name`, `user`, `password`, `sslMode`, `url`, or a URL scheme with an optional query, such as
     `ecto://?ssl=true`."""
-    files: dict[AbsolutePath, MountedFile] = {}
+    files: Annotated[
+        dict[AbsolutePath, MountedFile],
+        Traits(extends="merge", pre_deploy=True, cron=True, hashed=True),
+    ] = {}
     """Files to mount, by absolute path. Each sets exactly one of `secret`, `secrets` and `text`. A
     mounted secret is not passed as a variable, unless `environment` has `NAME: $(NAME)`."""
-    user: Integer = Field(default=1000, ge=1, lt=2**31)
+    user: Annotated[Integer, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)] = (
+        Field(default=1000, ge=1, lt=2**31)
+    )
     """Numeric user ID that the container runs as. Root is not allowed."""
-    writable: tuple[AbsolutePath, ...] = ()
+    writable: Annotated[
+        tuple[AbsolutePath, ...], Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)
+    ] = ()
     """Writable directories in addition to `/tmp`. `/` makes the whole filesystem writable."""
-    cpu: Cpu = "100m"
+    cpu: Annotated[Cpu, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)] = "100m"
     """CPU request of each pod. There is no limit, because it would throttle pods on an idle
     node."""
-    memory: Size = "512Mi"
+    memory: Annotated[Size, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)] = (
+        "512Mi"
+    )
     """Memory request and limit of each pod."""
-    disk: Size = "256Mi"
+    disk: Annotated[Size, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=True)] = (
+        "256Mi"
+    )
     """Size limit of each writable directory. A pod that exceeds it is evicted."""
-    start_seconds: Integer = Field(default=120, ge=1)
+    start_seconds: Annotated[
+        Integer, Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
+    ] = Field(default=120, ge=1)
     """Seconds that a container may take to start before it is restarted."""
-    stop_seconds: Integer = Field(default=45, ge=1)
+    stop_seconds: Annotated[
+        Integer, Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
+    ] = Field(default=45, ge=1)
     """Seconds that a pod may take to terminate before it is killed."""
-    patch: dict[str, Any] = {}
+    patch: Annotated[
+        dict[str, Any], Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
+    ] = {}
     """Patch that is merged into the pod spec, as by `kubectl patch`. The main container is named
     after the service."""
 
@@ -360,6 +443,18 @@ class ServiceConfig(Section):
         if user in (0, "0", "root"):
             raise ValueError("must not be root. Use a non-zero user ID, such as 1000")
         return user
+
+
+def _traits(name: str) -> Traits:
+    for item in ServiceConfig.model_fields[name].metadata:
+        if isinstance(item, Traits):
+            return item
+    raise TypeError(f"ServiceConfig.{name} has no traits. Declare it as Annotated[TYPE, Traits(…)]")
+
+
+TRAITS: Final = {name: _traits(name) for name in ServiceConfig.model_fields}
+INHERITED_FIELDS: Final = [name for name, traits in TRAITS.items() if traits.extends == "inherit"]
+MERGED_FIELDS: Final = [name for name, traits in TRAITS.items() if traits.extends == "merge"]
 
 
 class Route(NamedTuple):
@@ -426,13 +521,14 @@ class Service(ServiceConfig):
         """
         if not self.pre_deploy:
             return None
-        defaults = (
-            *("port", "hosts", "healthcheck", "smoke_test"),
-            *("replicas", "schedule", "suspend", "singleton", "primary", "pre_deploy"),
-        )
+        defaults = {
+            name: field.default
+            for name, field in ServiceConfig.model_fields.items()
+            if not TRAITS[name].pre_deploy
+        }
         return self.model_copy(
             update={
-                **{field: ServiceConfig.model_fields[field].default for field in defaults},
+                **defaults,
                 "name": self.name + PRE_DEPLOY,
                 "entrypoint": self.pre_deploy.entrypoint or self.entrypoint,
                 "command": self.pre_deploy.command,

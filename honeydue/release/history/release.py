@@ -18,11 +18,7 @@ from honeydue.config.models.images import Digests
 from honeydue.config.models.services import REDIS, Service
 from honeydue.config.models.settings import Settings
 
-_NOT_IN_A_POD: Final = {
-    *("build", "image", "image_service", "extends", "pre_deploy", "schedule", "smoke_test"),
-    *("replicas", "singleton", "hosts", "middlewares", "calls", "egress", "expose", "stage"),
-    "suspend",
-}
+_HASHED: Final = {name for name, traits in services.TRAITS.items() if traits.hashed}
 _PROTECTIONS: Final = {
     **dict.fromkeys((*middlewares.PASSWORDS, "forwardAuth"), "its password"),
     **dict.fromkeys(("ipAllowList", "ipWhiteList"), "its allow list"),
@@ -130,9 +126,9 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
     is_probed = pod.port or not isinstance(pod.healthcheck, str)
     unused = set() if is_probed else {"healthcheck", "start_seconds"}
     secrets = settings.secret_values_of(pod)
-    fields = pod.model_dump(mode="json", exclude=_NOT_IN_A_POD | unused, exclude_defaults=True)
+    fields = pod.model_dump(mode="json", include=_HASHED - unused, exclude_defaults=True)
     # The hash is stored in the state, so renaming any key here would look like a new release.
-    fields["row"] = fields.pop("service_name")
+    fields |= {"name": pod.name, "row": pod.service_name}
     parts = {
         "fields": fields,
         "variables": settings.variables_of(pod),

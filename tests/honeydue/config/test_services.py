@@ -42,6 +42,7 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("environment", "each other", {"environment": {"A": "$(B)", "B": "$(A)"}}),
     ("command", "list", {"command": "migrate up"}),
     ("schedule", "cron expression", {"schedule": "0 25 * * *"}),
+    ("replicas", "with a schedule", {"schedule": "0 3 * * *", "replicas": 1}),
     ("suspend", "replicas: 0", {"suspend": True}),
     ("memory", "memory 512Mi", {"memory": 512}),
     ("replicas", "running twice", {"singleton": True, "replicas": 2}),
@@ -68,6 +69,16 @@ def test_all_problems_of_a_service_are_reported_together() -> None:
         "services.new.image",
         "services.new.user",
     ]
+
+
+def test_extends_inherits_merges_or_ignores_a_field() -> None:
+    base = with_service(
+        "base", image=FOREIGN, cpu="2", user=7, replicas=2, environment={"A": "a", "B": "b"}
+    )
+    own = with_service("new", extends="base", user=1000, environment={"B": "own"})
+    new = settings(base, own).services["new"]
+    assert (new.cpu, new.user, new.replicas) == ("2", 1000, 1)
+    assert new.environment == {"A": "a", "B": "own"}
 
 
 def test_a_number_that_yaml_would_change_is_refused() -> None:
