@@ -152,15 +152,30 @@ def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
 def merged(base: Any, patch: Any) -> Any:
     """Apply a patch like `kubectl patch`: merge list items by `name`, and remove null fields.
 
-    `patch` has camelCase keys and `base` has snake_case keys. Pulumi accepts both.
+    `patch` has Kubernetes's field names, and `base` has the Python SDK's. Pulumi accepts both.
+    No key is renamed, because the hashes of the result are stored, and name the migration Job.
     """
     if isinstance(base, Mapping) and isinstance(patch, Mapping):
         result = dict(base)
         for name, value in patch.items():
-            key = to_snake(name) if to_snake(name) in base else name
-            result[key] = merged(base.get(key), value)
+            key = _key_of(name, base)
+            field = merged(base.get(key), value)
+            if key == "exec_" and field is not None:
+                key = name  # Stored hashes cover both keys. Pulumi sends only the later one.
+            result[key] = field
         return {key: value for key, value in result.items() if value is not None}
     return _merged_by_name(base, patch) if _is_named(base) and _is_named(patch) else patch
+
+
+def _key_of(name: str, base: Mapping[str, Any]) -> str:
+    """Return the key under which `base` has the Kubernetes field `name`, or else that name.
+
+    The SDK writes names in snake_case, and appends an underscore to reserved words.
+    """
+    for key in (name, to_snake(name), f"{name}_"):
+        if key in base:
+            return key
+    return name
 
 
 def _merged_by_name(base: list[Any], patch: list[Any]) -> list[Any]:
