@@ -44,12 +44,10 @@ SOURCES: Final = (
 """The source files that the monitoring pod mounts from a ConfigMap into a plain Python image."""
 _NOBODY: Final = 65534
 _RBAC: Final = "rbac.authorization.k8s.io"
-_LIST_NODES: Final[rbac.PolicyRuleArgsDict] = {
-    "api_groups": [""],
-    "resources": ["nodes"],
-    "verbs": ["list"],
-}
-_RULES: Final[Mapping[str, list[rbac.PolicyRuleArgsDict]]] = {
+CLUSTER_RULES: Final[list[rbac.PolicyRuleArgsDict]] = [
+    {"api_groups": [""], "resources": ["nodes"], "verbs": ["list"]},
+]
+NAMESPACE_RULES: Final[Mapping[str, list[rbac.PolicyRuleArgsDict]]] = {
     NAMESPACE: [
         {"api_groups": [""], "resources": ["pods"], "verbs": ["list"]},
         {"api_groups": ["apps"], "resources": ["deployments"], "verbs": ["list"]},
@@ -109,7 +107,7 @@ def _permissions(name: str, opts: pulumi.ResourceOptions) -> None:
     subjects: list[rbac.SubjectArgsDict] = [
         {"kind": "ServiceAccount", "name": HEARTBEAT, "namespace": HEARTBEAT}
     ]
-    rbac.ClusterRole(name, metadata={"name": HEARTBEAT}, rules=[_LIST_NODES], opts=opts)
+    rbac.ClusterRole(name, metadata={"name": HEARTBEAT}, rules=CLUSTER_RULES, opts=opts)
     rbac.ClusterRoleBinding(
         name,
         metadata={"name": HEARTBEAT},
@@ -117,7 +115,7 @@ def _permissions(name: str, opts: pulumi.ResourceOptions) -> None:
         subjects=subjects,
         opts=opts,
     )
-    for namespace, rules in _RULES.items():
+    for namespace, rules in NAMESPACE_RULES.items():
         metadata = manifests.metadata(HEARTBEAT, namespace, HEARTBEAT)
         rbac.Role(f"{name}-{namespace}", metadata=metadata, rules=rules, opts=opts)
         rbac.RoleBinding(

@@ -91,12 +91,23 @@ class Api:
 
 @dataclass(frozen=True)
 class _Check:
-    """One check. `urgent` and `hides` apply to the Problem that reports its own failure."""
-
     name: str
     find: Callable[[datetime], Iterable[Problem]]
-    urgent: bool = False
-    hides: str = health.ANYTHING
+    can_be_urgent: bool
+    """Whether it can find urgent problems. If so, its own failure may hide an outage, and is urgent
+    too. Otherwise its failure is a warning, and does not affect the urgent alert."""
+
+    def run(self, now: datetime) -> list[Problem]:
+        problems: list[Problem] = []
+        try:
+            problems.extend(self.find(now))
+        except Exception as error:
+            if self.can_be_urgent:
+                failure = _failed_check(self.name, _reason(error), urgent=True)
+            else:
+                failure = _failed_check(self.name, _reason(error), urgent=False, hides="")
+            problems.append(failure)
+        return problems
 
 
 class Monitor:
@@ -113,28 +124,18 @@ class Monitor:
     def problems(self, now: datetime) -> list[Problem]:
         """Run all checks. If one raises an error, report that as a problem and continue."""
         checks = (
-            _Check("nodes", self._nodes, urgent=True),
-            _Check("services", self._services, urgent=True),
-            _Check("Redis", self._redis, urgent=True),
-            _Check("public URLs", self._urls, urgent=True),
-            _Check("requests", self._requests),
-            # These find only warnings, so their failure must not hold the urgent alert.
-            _Check("killed pods", self._killed_pods, hides=""),
-            _Check("scheduled jobs", self._jobs, hides=""),
-            _Check("disks and certificates", self._disks_and_expiries, hides=""),
+            _Check("nodes", self._nodes, can_be_urgent=True),
+            _Check("services", self._services, can_be_urgent=True),
+            _Check("Redis", self._redis, can_be_urgent=True),
+            _Check("public URLs", self._urls, can_be_urgent=True),
+            _Check("requests", self._requests, can_be_urgent=True),
+            _Check("killed pods", self._killed_pods, can_be_urgent=False),
+            _Check("scheduled jobs", self._jobs, can_be_urgent=False),
+            _Check("disks and certificates", self._disks_and_expiries, can_be_urgent=False),
         )
-
-        def run(check: _Check) -> list[Problem]:
-            problems: list[Problem] = []
-            try:
-                problems.extend(check.find(now))
-            except Exception as error:
-                failure = _failed_check(check.name, _reason(error))
-                problems.append(failure._replace(urgent=check.urgent, hides=check.hides))
-            return problems
-
         with ThreadPoolExecutor(len(checks)) as pool:
-            return [problem for found in pool.map(run, checks) for problem in found]
+            results = pool.map(lambda check: check.run(now), checks)
+        return [problem for found in results for problem in found]
 
     def _list(self, path: str) -> dict[str, Json]:
         return {item["metadata"]["name"]: item for item in json.loads(self._get(path))["items"]}
@@ -199,13 +200,16 @@ class Monitor:
         logged: list[requests.Request] = []
         ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
         if not ready:
-            yield _failed_check("requests", "no Traefik pod is ready")
+            yield _failed_check("requests", "no Traefik pod is ready", urgent=True)
+        unread: dict[str, str] = {}
         for name in ready:
             try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
                 logged += requests.of_users(requests.read_access_log(log))
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
-                yield _failed_check(name, _reason(error))
+                unread[name] = _reason(error)
+        for name, reason in unread.items():
+            yield _failed_check(name, reason, urgent=len(unread) == len(ready))
         pods = self._pods()
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]
@@ -244,9 +248,8 @@ def _dashboard_remedy(node: str, hosts: Sequence[str]) -> str:
     return "".join(f"\n       {line}" for line in lines)
 
 
-def _failed_check(name: str, reason: str) -> Problem:
-    fix = suggest.ops("status")
-    return Problem(name, "check failed", reason, fix, hides=health.ANYTHING)
+def _failed_check(name: str, reason: str, *, urgent: bool, hides: str = health.ANYTHING) -> Problem:
+    return Problem(name, "check failed", reason, suggest.ops("status"), urgent=urgent, hides=hides)
 
 
 def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:

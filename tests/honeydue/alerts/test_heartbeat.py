@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from email.message import Message
 from functools import partial
+from io import BytesIO
 from itertools import count, groupby
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from urllib.error import HTTPError
 
 import pytest
 from hypothesis import given, strategies
@@ -20,6 +24,7 @@ from werkzeug.wrappers import Response
 from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
+from honeydue.alerts.heartbeat import CLUSTER_RULES, NAMESPACE_RULES
 from honeydue.alerts.monitor import Alert, Config, Monitor
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health import Problem
@@ -51,6 +56,26 @@ def item(name: str, at: datetime = START - 600 * MINUTE, **fields: Any) -> Any:
     return {"metadata": about | {"creationTimestamp": at.isoformat()}, "spec": {}} | fields
 
 
+def is_permitted(path: str) -> bool:
+    """Apply the heartbeat's RBAC rules to a GET request."""
+    match = re.match(r"/(?:api|apis/([^/]+))/v\w+/(?:namespaces/([^/]+)/)?([^?]+)", path)
+    assert match
+    group, namespace, rest = match.groups("")
+    kind, _, rest = rest.partition("/")
+    name, _, subresource = rest.partition("/")
+    resource = f"{kind}/{subresource}" if subresource else kind
+    verb = "get" if name else "list"
+    name = name or path.partition("fieldSelector=metadata.name=")[2]
+    rules: list[Any] = [*CLUSTER_RULES, *NAMESPACE_RULES.get(namespace, [])]
+    return any(
+        group in rule["api_groups"]
+        and resource in rule["resources"]
+        and verb in rule["verbs"]
+        and name in rule.get("resource_names", [name])
+        for rule in rules
+    )
+
+
 class World:
     """A healthy production. The access log outlasts `heal`."""
 
@@ -65,6 +90,7 @@ class World:
     def heal(self) -> None:
         self.status = 200
         self.clients = 5
+        self.forbidden: list[str] = []
         self.container: Any = {"restartCount": 0, "started": True, "state": {"running": {}}}
         pod = READY | {"podIP": "10.42.0.5", "containerStatuses": [self.container]}
         self.objects: Any = defaultdict(
@@ -75,6 +101,8 @@ class World:
         )
 
     def get(self, path: str) -> str:
+        if not is_permitted(path) or any(part in path for part in self.forbidden):
+            raise HTTPError(path, 403, "Forbidden", Message(), BytesIO())
         if (kind := path.partition("?")[0].rpartition("/")[2]) != "log":
             return json.dumps({"items": self.objects[kind]})
         entry = {"ServiceAddr": "10.42.0.5:80", "Duration": 1, "RequestPath": "/reset/s3cret"}
@@ -144,6 +172,34 @@ def test_an_outage_and_its_recovery_are_reported_despite_a_standing_warning(
     assert "s3cret" not in message
     world.heal()
     assert world.after(3)[-1] == ""
+
+
+def test_every_check_has_its_permissions() -> None:
+    assert Monitor(CONFIG, World().get).problems(START) == []
+
+
+@pytest.mark.parametrize("path", ["/cronjobs", "/events"])
+def test_a_failed_check_for_warnings_only_warns_even_in_a_new_pod(path: str) -> None:
+    world = World()
+    world.forbidden = [path]
+    assert world.after(3) == [""] * 3  # Missing pings would page too.
+    assert "HTTP 403" in world.after(3, urgent=False)[-1]
+
+
+@pytest.mark.parametrize("path", ["/nodes", "/deployments", "traefik", "/log?"])
+def test_a_failed_check_for_outages_pages(path: str) -> None:
+    world = World()
+    world.after(1)
+    world.forbidden = [path]
+    assert "HTTP 403" in world.after(3)[-1]
+
+
+def test_one_unreadable_access_log_of_two_warns_and_resolves_no_alert() -> None:
+    world = World()
+    world.objects["pods"].append(item("second", status=READY))
+    world.forbidden = ["/second/log"]
+    (problem,) = Monitor(CONFIG, world.get).problems(START)
+    assert (problem.urgent, problem.hides) == (False, health.ANYTHING)
 
 
 def test_a_hang_raises_the_alert_within_five_minutes_even_if_no_client_gives_up() -> None:
