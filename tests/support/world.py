@@ -370,7 +370,7 @@ class Clone(Stack):
 
     def _up(self, request: Request, **_: Any) -> None:
         self.changes.append("api")
-        seen = Live(self.world.history, Inspection(self.world.production.drifts))
+        seen = Observed(self.world.history, Inspection(self.world.production.drifts))
         self.world.update(seen.plan(self, request.operation or Deploy()))
 
     @contextmanager
