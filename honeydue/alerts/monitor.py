@@ -200,16 +200,13 @@ class Monitor:
         logged: list[requests.Request] = []
         ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
         if not ready:
-            yield _failed_check("requests", "no Traefik pod is ready", urgent=True)
-        unread: dict[str, str] = {}
+            yield _failed_check("requests", "no Traefik pod is ready", urgent=False)
         for name in ready:
             try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
                 logged += requests.of_users(requests.read_access_log(log))
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
-                unread[name] = _reason(error)
-        for name, reason in unread.items():
-            yield _failed_check(name, reason, urgent=len(unread) == len(ready))
+                yield _failed_check(name, _reason(error), urgent=False)
         pods = self._pods()
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]

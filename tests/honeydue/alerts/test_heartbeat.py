@@ -186,7 +186,7 @@ def test_a_failed_check_for_warnings_only_warns_even_in_a_new_pod(path: str) -> 
     assert "HTTP 403" in world.after(3, urgent=False)[-1]
 
 
-@pytest.mark.parametrize("path", ["/nodes", "/deployments", "traefik", "/log?"])
+@pytest.mark.parametrize("path", ["/nodes", "/deployments", "traefik"])
 def test_a_failed_check_for_outages_pages(path: str) -> None:
     world = World()
     world.after(1)
@@ -194,10 +194,9 @@ def test_a_failed_check_for_outages_pages(path: str) -> None:
     assert "HTTP 403" in world.after(3)[-1]
 
 
-def test_one_unreadable_access_log_of_two_warns_and_resolves_no_alert() -> None:
+def test_an_unreadable_access_log_warns_and_resolves_no_alert() -> None:
     world = World()
-    world.objects["pods"].append(item("second", status=READY))
-    world.forbidden = ["/second/log"]
+    world.forbidden = ["/log?"]
     (problem,) = Monitor(CONFIG, world.get).problems(START)
     assert (problem.urgent, problem.hides) == (False, health.ANYTHING)
 
