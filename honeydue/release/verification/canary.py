@@ -245,7 +245,7 @@ def abort(cluster: Cluster, name: str) -> bool:
     restored: dict[str, Any] = {
         **_original_timing(cluster, name),
         "template": spec["template"],
-        "minReadySeconds": spec.get("minReadySeconds", 0),
+        "minReadySeconds": spec.get("minReadySeconds", 0) % _YEAR,  # It may have been a canary too.
         "paused": False,
     }
     fields = {f"/spec/{field}": value for field, value in restored.items()}
