@@ -42,8 +42,7 @@ def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
 
 def test_a_repair_replaces_a_server_only_with_its_own_consent(prod: FakeProduction) -> None:
     prod.pulumi.steps = [("replace", "hcloud:index/server:Server", "honeydue-1")]
-    assert prod.ops("repair --yes") == 1
-    assert not prod.pulumi.updates
+    prod.refuses("repair --yes", "--allow-danger")
 
     assert prod.ops("repair --yes --allow-danger") == 0
     assert [update.operation.action for update in prod.pulumi.updates] == ["repair"]
