@@ -400,7 +400,8 @@ class ServiceConfig(Section):
         dict[str, Any], Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
     ] = {}
     """Patch that is merged into the pod spec, as by `kubectl patch`. The main container is named
-    after the service."""
+    after the service, and `null` removes a field. A `healthcheck` command is the `exec` of its
+    `startupProbe`, `readinessProbe` and `livenessProbe`."""
 
     @field_validator("secrets", mode="before")
     @classmethod
