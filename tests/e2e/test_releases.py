@@ -13,7 +13,7 @@ import pytest
 
 from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
-from rehearsal.traffic.pods import LOGIN, LOGIN_PATH
+from rehearsal.traffic.pods import LOGIN_PATH
 from tests.e2e import versions
 from tests.e2e.outages import PARTIES, unreachable
 from tests.e2e.setups import keep_one_node, shorten_waits
@@ -38,14 +38,11 @@ from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
 from tests.support.user import User
 
 SECRET: Final = "a-planted-secret"
-HEADER: Final = "honeydue:smokeTestHeader"
 
 
 def deployed_by_the_previous_version(operator: Operator) -> None:
     if versions.has_the_previous_version():
         versions.check_out_the_previous_version(operator)
-        change(operator, {"api": {"smokeTest": ["/api/database"]}})
-        operator.must("pulumi", "config", "rm", HEADER)
     shorten_waits(operator)
     keep_one_node(operator)
     api = {"replicas": 2, "preDeploy": ["migrate", "up"]}
@@ -72,8 +69,6 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
     before = production()
     versions.pull(operator)
-    operator.must(*SET, "--secret", HEADER, typed=f"Authorization: {LOGIN}")
-    change(operator, {"api": {"smokeTest": ["/api/database", {"path": LOGIN_PATH, "login": True}]}})
     shorten_waits(operator)
     output_of(operator, *DEPLOY, "--settings-only")
     assert production() == before
