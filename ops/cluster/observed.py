@@ -17,7 +17,7 @@ from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import Request, in_clone
 from honeydue.release.run.inspection import Inspection, with_live_revisions
-from honeydue.release.run.replacement import refuse_a_rename
+from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
 from ops.cluster import old_cluster
 from ops.cluster.survey import Survey
 from ops.pulumi.failures import StalePlanError
@@ -69,6 +69,7 @@ class Observed:
         resources = stack.backend.state()["resources"]
         client_limit.require_removed(resources, file)
         refuse_a_rename(resources, stack.name, file or self.history.infrastructure)
+        refuse_a_taint(resources)
         if isinstance(operation, Restore):
             plan = restore.plan(stack.name, self.history, operation, file)
         else:

@@ -39,6 +39,7 @@ from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
 from honeydue.release.planning.dangers import missed_changes
+from honeydue.release.run.replacement import refuse_a_taint
 from ops.cluster import old_cluster, survey
 from ops.pulumi.backend import Update
 from ops.status import alerts, schedules, usage
@@ -78,6 +79,15 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
         if source is not Source.CLUSTER:
             finding = unreachable(source.value, error, critical=source is not Source.HETZNER)
             yield replace(finding, kind=Kind.ACCESS if source is Source.STATE else Kind.OTHER)
+
+
+def _taints(snapshot: Snapshot) -> Iterator[Line]:
+    try:
+        refuse_a_taint(snapshot.resources)
+    except OpsError as error:
+        yield Finding(
+            "Pulumi's state", "tainted", "", error.what, error.fix, critical=False, kind=Kind.STATE
+        )
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
@@ -464,6 +474,7 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 # Findings of the same kind and urgency are listed in this order.
 STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
+    "the state": _taints,
     "the servers": _servers,
     "the firewall": _firewall,
     "the release": _release,

@@ -144,6 +144,16 @@ def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator)
     text = output_of(operator, *UP, "--replace", "**Deployment::*-api", code=1)
     assert "ops restart api" in text
 
+    (urn,) = re.findall(r"urn:\S+::workloads-api\b(?!-)", operator.must("pulumi", "stack", "-u"))
+    operator.must("pulumi", "state", "taint", "--yes", urn)
+    paste(operator, "pulumi state untaint .*", output_of(operator, *ROLLBACK, "1", code=1))
+
+    program = operator.checkout / "__main__.py"
+    original = program.read_text()
+    program.write_text(original.replace('Application("honeydue"', 'Application("app"'))
+    assert "has a new name or parent" in output_of(operator, *UP, code=1)
+    program.write_text(original)
+
     operator.must("pulumi", "stack", "rename", "rehearsal-2")
     paste(operator, "pulumi stack rename .*", output_of(operator, *UP, "-s", "rehearsal-2", code=1))
     assert objects(operator, "deployments")["api"]["metadata"]["uid"] == before

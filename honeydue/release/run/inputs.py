@@ -30,7 +30,7 @@ from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inspection import Inspection, cluster_of, with_live_revisions
-from honeydue.release.run.replacement import refuse_a_rename
+from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
 
 
 @dataclass(frozen=True)
@@ -69,6 +69,7 @@ def read_inputs(request: Request, export: Future[State]) -> Inputs:
     history = _read_history(previous)
     infrastructure = history.infrastructure if wanted.is_rollback else file
     refuse_a_rename(previous.resources, stack, infrastructure)
+    refuse_a_taint(previous.resources)
     if isinstance(wanted, Restore):
         plan = restore.plan(stack, history, wanted, file)
     else:

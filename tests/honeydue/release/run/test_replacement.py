@@ -25,13 +25,18 @@ EDITED = OLD | {"data": {"new": "text"}}
 
 
 def create(
-    new: Any = OLD, *, preview: bool = False, exists: bool = True, was_missing: bool = False
+    new: Any = OLD,
+    *,
+    preview: bool = False,
+    exists: bool = True,
+    was_missing: bool = False,
+    entry: Any = ENTRY,
 ) -> Recording:
     """Call the object's hooks, as the engine does before it creates a replacement."""
     cluster = FakeApi()
     if exists:
         cluster.add(ConfigMap, "texts")
-    drifts = [Drift("ConfigMap", "", OLD, {}, urn=ENTRY["urn"])] if was_missing else []
+    drifts = [Drift("ConfigMap", "", OLD, {}, urn=entry["urn"])] if was_missing else []
 
     def call_hooks(args: Declaration) -> None:
         step = pulumi.ResourceHookArgs(ENTRY["urn"], "", args.name, args.type_, new_inputs=new)
@@ -39,7 +44,7 @@ def create(
             pulumi.Output.from_input(hook(step))
 
     def program() -> None:
-        ReplacementGuard(pulumi.Output.from_input(cluster), State([ENTRY]), drifts)
+        ReplacementGuard(pulumi.Output.from_input(cluster), State([entry]), drifts)
         amend_all(call_hooks)
         core.ConfigMap("texts", metadata=METADATA)
 
@@ -64,6 +69,30 @@ def test_an_object_with_a_new_name_is_created_before_the_old_one_is_deleted() ->
 
 def test_a_missing_object_is_not_deleted_after_it_was_created_again() -> None:
     assert create(was_missing=True).named("texts").delete_before_replace
+
+
+@pytest.mark.parametrize("preview", [True, False])
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize("part", ["texts", "Component"])
+def test_an_object_is_not_adopted_under_a_new_name_or_parent(
+    part: str, exists: bool, preview: bool
+) -> None:
+    entry = ENTRY | {"urn": ENTRY["urn"].replace(part, "earlier")}
+    new = OLD | {"metadata": METADATA | {"annotations": {"hash": pulumi.UNKNOWN}}}
+    with pytest.raises(OpsError, match=r"(?s)ConfigMap texts has a new name.*earlier.*alias"):
+        create(new, entry=entry, preview=preview, exists=exists, was_missing=not exists)
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [
+        {"retainOnDelete": True},
+        {"type": "kubernetes:core/v1:Secret"},
+        {"inputs": {"metadata": METADATA | {"namespace": "other"}}},
+    ],
+)
+def test_an_entry_whose_removal_keeps_the_object_is_no_obstacle(difference: Any) -> None:
+    create(entry=ENTRY | {"urn": f"{ENTRY['urn']}-earlier"} | difference)
 
 
 @pytest.mark.parametrize(
