@@ -26,10 +26,10 @@ from hcloud.servers import Server
 from hcloud.ssh_keys import SSHKey
 
 from honeydue import suggest
-from honeydue.clients import threads
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+from honeydue.local import threads
 from honeydue.local.waiting import waiting_for
 
 URL: Final = "https://api.hetzner.cloud/v1"

@@ -23,7 +23,6 @@ from typing import Annotated, Final
 import typer
 
 from honeydue import suggest
-from honeydue.clients import threads
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.models.services import has_redis
@@ -31,6 +30,7 @@ from honeydue.config.models.settings import Move, Settings
 from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.local import threads
 from honeydue.moving.records import Side, has_old_records, renames, serving_cluster
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
