@@ -223,7 +223,7 @@ def _check_rebuilt_nodes(
     if rebuilt:
         try:
             k3s.verify(maintenance.k3s)
-            if missing := images.missing(stack, maintenance.cluster):
+            if missing := images.lost_in_use(stack, maintenance.cluster):
                 raise OpsError(
                     f"a reinstalled node would be unable to pull {missing[0]} from the registry. "
                     "The status report shows how to fix that",

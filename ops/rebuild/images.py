@@ -26,6 +26,7 @@ from honeydue.local.waiting import waiting_for
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.terminal import say
+from ops.vendors.images import lost
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,12 +51,17 @@ def find(settings: Settings, known: Digests, project: Path, *, trusts_tags: bool
         return Images()
     keys = {name: source.key(name) for name, source in settings.builds.items()}
     digests = {key: known[key] for key in keys.values() if key in known}
+    pinned = {
+        f"{settings.image_prefix}-{name}@{known[key]}": key
+        for name, key in keys.items()
+        if key in known
+    }
     tagged, problems = [], []
     try:
+        for image in lost(reader, pinned):
+            del digests[pinned[image]]
         for name, key in keys.items():
             repository, tag = f"{settings.image_prefix}-{name}", str(settings.builds[name].commit)
-            if key in digests and not reader.has(f"{repository}@{digests[key]}"):
-                del digests[key]
             if trusts_tags and key not in digests and (found := reader.digest_of(repository, tag)):
                 digests[key] = found
                 tagged.append(name)

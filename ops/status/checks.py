@@ -428,7 +428,7 @@ def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
 
 def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     try:
-        missing = images.missing(snapshot.stack, cluster)
+        missing = images.lost_in_use(snapshot.stack, cluster)
     except OpsError as error:
         yield unreachable("the registry", error, critical=False)
         return

@@ -12,7 +12,7 @@ from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.clients.kubernetes.client import path
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.registry import RegistryError, read_only_credentials
+from honeydue.clients.registry import Credentials, RegistryError, read_only_credentials
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
@@ -28,7 +28,18 @@ from ops.pulumi.stack import Stack
 _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 
-def missing(stack: Stack, cluster: Cluster) -> list[str]:
+@waiting_for("the registry")
+def lost(registry: Credentials, images: Iterable[str]) -> list[str]:
+    """Return those of the images (REPOSITORY@DIGEST) that the registry no longer has, sorted.
+
+    Raises RegistryError.
+    """
+    wanted = sorted(set(images))
+    present = map_concurrently(registry.has, wanted)
+    return [image for image, exists in zip(wanted, present, strict=True) if not exists]
+
+
+def lost_in_use(stack: Stack, cluster: Cluster) -> list[str]:
     """Return the deployed images that a new node could not pull with the nodes' registry token."""
     if not (credentials := stack.settings.registry()):
         return []
@@ -38,7 +49,7 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
         image for image in _IMAGE.findall(workloads) if image.startswith(f"{credentials.server}/")
     }
     try:
-        return [image for image in sorted(ours) if not credentials.has(image)]
+        return lost(credentials, ours)
     except RegistryError as error:
         raise UnreachableError(
             f"could not check whether {credentials.server} has the deployed images: {error}",
@@ -46,7 +57,6 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
         ) from None
 
 
-@waiting_for("the registry")
 def lost_digests(settings: Settings, releases: Iterable[Release]) -> set[str]:
     """Return the digests of these releases' built images that the registry no longer has.
 
@@ -60,10 +70,10 @@ def lost_digests(settings: Settings, releases: Iterable[Release]) -> set[str]:
         for name in release.commits
     }
     try:
-        present = map_concurrently(replace(credentials, timeout=OPTIONAL_SECONDS).has, images)
+        found = lost(replace(credentials, timeout=OPTIONAL_SECONDS), images)
     except RegistryError:
         return set()
-    return {image.partition("@")[2] for image, has in zip(images, present, strict=True) if not has}
+    return {image.partition("@")[2] for image in found}
 
 
 def lost_for_a_rollback(stack: str, history: History) -> set[str]:

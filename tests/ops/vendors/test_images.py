@@ -68,12 +68,12 @@ def test_a_running_image_missing_from_the_registry_is_reported(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     push(folder, "0000001")
-    assert images.missing(stack(), cluster("0000001")) == []
-    (gone,) = images.missing(stack(), cluster("0000001", "0000002"))
+    assert images.lost_in_use(stack(), cluster("0000001")) == []
+    (gone,) = images.lost_in_use(stack(), cluster("0000001", "0000002"))
     assert gone.endswith(f"/honeydue-api@{digest('0000002')}")
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:9")
     with pytest.raises(OpsError, match="could not check whether"):
-        images.missing(stack(), cluster("0000001"))
+        images.lost_in_use(stack(), cluster("0000001"))
 
 
 @pytest.mark.usefixtures("folder")
