@@ -52,7 +52,7 @@ class Losses:
         hetzner = stack.settings.hetzner(optional=True)
         project = hetzner.servers()
         servers = _own_servers(stack, project)
-        resources = stack.backend.state()["resources"]
+        resources = stack.backend.state().resources
         if not stack.outputs() or outage.is_rebuild_unfinished(resources):
             return _of_unfinished_cluster(resources, servers, project)
         cluster = stack.connect()

@@ -46,7 +46,7 @@ class Observed:
         with suppress(OpsError):  # A rollback must work with a broken settings file.
             expected = old_cluster.current.expected(stack, cluster)
         try:
-            inspection = Inspection.of(cluster, stack.backend.state()["resources"], expected)
+            inspection = Inspection.of(cluster, stack.backend.state().resources, expected)
             history = history.with_newest_in_cluster(inspection.newest_revision)
             return Observed(with_live_revisions(history, cluster), inspection)
         except UnreachableError:
@@ -66,7 +66,7 @@ class Observed:
     def plan(self, stack: Stack, operation: Operation) -> Plan:
         """Return what the Pulumi program will do for this operation. Raises OpsError."""
         file = {} if operation.is_rollback else stack.settings.decrypted()
-        resources = stack.backend.state()["resources"]
+        resources = stack.backend.state().resources
         client_limit.require_removed(resources, file)
         refuse_a_rename(resources, stack.name, file or self.history.infrastructure)
         refuse_a_taint(resources)

@@ -32,7 +32,7 @@ from ops.release.restore import run_restore
 from ops.runner import Commands
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
-from ops.vendors.state import complete_state, pending_types
+from ops.vendors.state import complete_state
 
 Commit = Annotated[
     str | None, typer.Argument(help="The commit to deploy.", show_default="the checked-out commit")
@@ -146,7 +146,7 @@ def _release(
     """
     clock = Clock()
     try:
-        if pending_types(draft.backend.state()):
+        if draft.backend.state().pending:
             complete_state(draft, observed.request(operation))
         with apply.once_deployed(draft, write_file):
             apply.run_up(draft, observed.request(operation), title, clock)

@@ -83,7 +83,7 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")
     say(indent(render(summarize(plan)), "  "))
-    if names := ", ".join(map(describe, stack.backend.state().get("foreign", ()))):
+    if names := ", ".join(map(describe, stack.backend.state().foreign)):
         say(f"These will be deleted unless this clone's __main__.py has them: {names}", "yellow")
     return title
 

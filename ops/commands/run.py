@@ -53,10 +53,8 @@ def _deployed_pod_spec(stack: Stack, service: str) -> Manifest:
     """Return the service's pod spec from the Pulumi state."""
     specs = {
         name_in(manifest): manifest["spec"].get("jobTemplate", manifest)
-        for entry in stack.backend.state()["resources"]
-        if (manifest := entry.get("inputs") or {}).get("kind") in WORKLOADS
-        and "Workloads$" in entry["urn"]
-        and not entry.get("delete")
+        for entry in stack.backend.state().objects
+        if (manifest := entry["inputs"]).get("kind") in WORKLOADS and "Workloads$" in entry["urn"]
     }
     if service in specs:
         return dict(specs[service]["spec"]["template"]["spec"])

@@ -12,7 +12,7 @@ from typing import Any
 
 from pulumi import automation
 
-from honeydue.clients.pulumi.state import parse
+from honeydue.clients.pulumi.state import State, parse
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.cli import Cli
@@ -32,6 +32,11 @@ class Exported(dict[str, Any]):
         super().__init__({"resources": []} | (json.loads(text)["deployment"] or {}))
         self.text = text
 
+    @property
+    def pending_operations(self) -> list[dict[str, Any]]:
+        """The running or interrupted operations, which an import drops."""
+        return self.get("pending_operations") or []
+
 
 class Backend:
     """Reads and writes one stack's state in the Pulumi backend.
@@ -41,7 +46,7 @@ class Backend:
 
     def __init__(self, cli: Cli) -> None:
         self._cli = cli
-        self._state: dict[str, Any] | None = None
+        self._state: State | None = None
 
     def url(self) -> str:
         return self._cli.backend_url()
@@ -52,7 +57,7 @@ class Backend:
         with explained(self._cli.full_name):
             return self._cli.api.history(page_size=limit, show_secrets=False)
 
-    def state(self) -> dict[str, Any]:
+    def state(self) -> State:
         """Return Pulumi's state with plaintext secrets. To edit the state, use `export`."""
         if self._state is None:
             self._state = parse(self._cli.run("stack", "export", "--show-secrets"))

@@ -22,7 +22,7 @@ from pulumi import RunError, log
 from pulumi.automation import errors, events
 
 from honeydue import fast_imports
-from honeydue.clients.pulumi import state
+from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError
 from honeydue.local import processes
 from honeydue.local.local_files import save_file
@@ -190,7 +190,7 @@ class Engine:
         Otherwise the preview and the update would each start a process, and spend seconds importing
         the provider SDKs.
         """
-        arguments = {"request": replace(request, export=self._backend.state)}
+        arguments = {"request": replace(request, state=self._backend.state())}
         with chdir(self._cli.folder):
             try:
                 runpy.run_path("__main__.py", init_globals=arguments)
@@ -236,18 +236,13 @@ class Engine:
             print(line, file=file)
 
 
-def _require_current(seen: dict[str, Any], now: dict[str, Any]) -> None:
+def _require_current(seen: State, now: State) -> None:
     """Raise StalePlanError if the state has another history, other resources or new operations."""
 
-    def summary(resources: list[state.Entry]) -> object:
-        return read_history(resources), {entry["urn"] for entry in resources}
+    def summary(state: State) -> object:
+        return read_history(state.resources), {entry["urn"] for entry in state.resources}
 
-    def pending(deployment: dict[str, Any]) -> set[str]:
-        return {
-            operation["resource"]["urn"] for operation in deployment.get("pending_operations") or ()
-        }
-
-    if summary(now["resources"]) != summary(seen["resources"]) or pending(now) - pending(seen):
+    if summary(now) != summary(seen) or now.pending.keys() - seen.pending.keys():
         raise StalePlanError
 
 

@@ -13,7 +13,7 @@ import json
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
-from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models.services import Services
 from honeydue.config.stacks import short_name
@@ -91,15 +90,12 @@ class Stack:
             pool.submit(self.backend.state)
             self.settings.decrypted()
 
-    def outputs(self) -> dict[str, Any]:
+    def outputs(self) -> Mapping[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""
-        roots = [entry for entry in self.backend.state()["resources"] if entry["type"] == ROOT]
-        if not roots:
-            return {}
-        return roots[0].get("outputs") or {}
+        return self.backend.state().outputs
 
     def history(self) -> History:
-        return read_history(self.backend.state()["resources"])
+        return read_history(self.backend.state().resources)
 
     def services_of(self, history: History) -> Services:
         """Return the deployed release's services, falling back to those in the settings file."""
@@ -127,7 +123,7 @@ class Stack:
         with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:
             file = Path(folder, self.settings.file.name)
             if empty:
-                file.write_text(json.dumps(_encryption(self.backend.state()["secrets_providers"])))
+                file.write_text(json.dumps(_encryption(self.backend.state().secrets_provider)))
             else:
                 shutil.copy(self.settings.file, file)
             draft = copy.copy(self)
@@ -143,7 +139,7 @@ class Stack:
         self.backend.clear_cache()
 
 
-def _encryption(provider: dict[str, Any]) -> dict[str, str]:
+def _encryption(provider: Mapping[str, Any]) -> dict[str, str]:
     """Return the top-level keys that configure this secrets provider in a settings file."""
     if provider["type"] == "cloud":
         state = provider["state"]

@@ -105,7 +105,7 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     if survey.losses.servers and options.recreates_cluster(survey.losses):
         results = smoke_test.check_urls(release.settings.services)
         is_serving = any(not (result.error or result.blocked) for result in results)
-    resources = stack.backend.state()["resources"]
+    servers = stack.backend.state().entries(SERVER)
     return Facts(
         survey=survey,
         vendors=vendors,
@@ -113,7 +113,7 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
         situation=observed.situation(stack),
         backend=stack.backend.url(),
         has_cluster_in_state=bool(stack.outputs()),
-        servers_in_state=[item["inputs"]["name"] for item in resources if item["type"] == SERVER],
+        servers_in_state=[server["inputs"]["name"] for server in servers],
         is_serving=is_serving,
     )
 

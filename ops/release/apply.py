@@ -25,7 +25,6 @@ from ops.pulumi.stack import Stack
 from ops.release.advice import advising
 from ops.terminal import Clock, say, waiting
 from ops.vendors.inventory import VENDORS
-from ops.vendors.state import pending_types
 
 
 class Outcome(IntEnum):
@@ -42,7 +41,7 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError if another `ops` command holds the stack's locks. Remove stale locks."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
-    if break_lock or stack.history().unfinished_deploys or pending_types(stack.backend.state()):
+    if break_lock or stack.history().unfinished_deploys or stack.backend.state().pending:
         break_pulumi_lock(stack, force=break_lock)
         stack.backend.clear_cache()  # Another Pulumi update may have finished in the meantime.
 
@@ -62,11 +61,11 @@ def locked(stack: Stack, title: str, seen: Observed) -> Iterator[Observed]:
     If the block fails or is interrupted, the operator is given the next steps.
     """
     with acquire_lock(stack, title):
-        if pending_types(stack.backend.state()):  # It will be edited, so it must be current.
+        if stack.backend.state().pending:  # It will be edited, so it must be current.
             stack.backend.clear_cache()
         observed = seen.read_again(stack)
-        pending = pending_types(stack.backend.state())
-        if pending and not any(type_.startswith(VENDORS) for type_ in pending):
+        pending = stack.backend.state().pending
+        if pending and not any(type_.startswith(VENDORS) for type_ in pending.values()):
             # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
         with advising(stack):

@@ -15,7 +15,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from honeydue.clients.cloudflare import is_parked
-from honeydue.clients.pulumi import state
 from honeydue.cloudflare import fetch_ranges
 from honeydue.config import changes
 from honeydue.local.local_files import local_folder
@@ -58,7 +57,7 @@ class LastDeploy:
                 return f"{subject} has changed since the last `ops deploy`"
 
         # The program also derives DNS records from the nodes, and the firewall from Cloudflare.
-        previous = state.read(self._stack.backend.state)
+        previous = self._stack.backend.state()
         readiness = observed.inspection.node_readiness or {}
         if not all(readiness.get(server["name"]) for server in previous.of_type("server:Server")):
             return "a node is not Ready"
@@ -81,7 +80,7 @@ class LastDeploy:
         return {
             "the infrastructure repository": self._program,
             "an installed version": _hash([sys.version, self._stack.engine.version(), packages]),
-            "the Pulumi state": _hash(self._stack.backend.state()),
+            "the Pulumi state": _hash(vars(self._stack.backend.state())),
         }
 
     def _file(self) -> Path:

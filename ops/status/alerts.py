@@ -33,7 +33,7 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
     written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
     yield from map(Finding.of, unconfigured_warnings(written))
     for name, (path, consequence) in SAFEGUARDS.items():
-        if not snapshot.state:
+        if not snapshot.has_state:
             yield Fact(name, "unknown")
         elif is_configured(applied, path):
             if path == ALERTS:

@@ -45,7 +45,6 @@ from ops.pulumi.backend import Update
 from ops.status import alerts, schedules, usage
 from ops.status.snapshot import Snapshot, Source
 from ops.vendors import backups, firewall, images
-from ops.vendors.state import pending_types
 
 _MAX_DRIFTS: Final = 5
 
@@ -83,7 +82,7 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 
 def _taints(snapshot: Snapshot) -> Iterator[Line]:
     try:
-        refuse_a_taint(snapshot.resources)
+        refuse_a_taint(snapshot.state.resources)
     except OpsError as error:
         yield Finding(
             "Pulumi's state", "tainted", "", error.what, error.fix, critical=False, kind=Kind.STATE
@@ -91,7 +90,7 @@ def _taints(snapshot: Snapshot) -> Iterator[Line]:
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
-    if not snapshot.state:
+    if not snapshot.has_state:
         return
     found = list(survey.findings(snapshot.stack, snapshot.survey))
     yield from found
@@ -111,7 +110,7 @@ def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
 
 
 def _firewall(snapshot: Snapshot) -> Iterator[Line]:
-    if not snapshot.state or snapshot.survey.hetzner_error:
+    if not snapshot.has_state or snapshot.survey.hetzner_error:
         return
     try:
         rules = firewall.undeclared_rules(snapshot.stack)
@@ -139,7 +138,7 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
 def _unfinished_update(snapshot: Snapshot) -> Iterator[Finding]:
     last = next((run for run in snapshot.updates if _changes_the_state(run)), None)
     has_failed = last and (last.kind, last.result) == ("update", "failed")
-    if has_failed or pending_types(snapshot.state):
+    if has_failed or snapshot.state.pending:
         cause = "the update failed or was interrupted, so it may be only partly applied"
         yield Finding("a Pulumi update", "unfinished", "", cause, "", False, kind=Kind.UNFINISHED)
     elif last and last.kind == "refresh":
@@ -192,7 +191,7 @@ def _secrets(snapshot: Snapshot) -> Iterator[Line]:
 
 def _database(snapshot: Snapshot) -> Iterator[Line]:
     try:
-        saved, findings = backups.check(snapshot.stack, snapshot.resources)
+        saved, findings = backups.check(snapshot.stack, snapshot.state.resources)
     except OpsError as error:
         yield Fact("backups", "on, but the bucket could not be read")
         jobs = [job for job in snapshot.objects.cron_jobs if name_of(job) == "database-backup"]
@@ -340,7 +339,7 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     if (running and running.is_local) or snapshot.history.is_stale:
         return
     # A command on another machine, or a Pulumi update, may still be changing these objects.
-    may_be_changing = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
+    may_be_changing = bool(running or (snapshot.state.pending and not snapshot.operation))
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
     for drift in drifts[:_MAX_DRIFTS]:
@@ -402,11 +401,12 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 def _unknown_records(snapshot: Snapshot, records: Sequence[Record]) -> Iterator[Finding]:
     """Report our hosts' records that are not in the state. A comment can be copied, an ID not."""
-    known = {entry["id"] for entry in snapshot.resources if entry["type"].endswith("DnsRecord")}
+    entries = [*snapshot.state.resources, *snapshot.state.replaced]
+    known = {entry["id"] for entry in entries if entry["type"].endswith("DnsRecord")}
     known |= old_cluster.current.record_ids(snapshot.stack, records)
     hosts = {host for service in snapshot.services.values() for host in service.hosts}
     fix = f"delete it at {CONSOLE}. If you do not know who added it, see docs/stolen-laptop.md"
-    if snapshot.running_command or pending_types(snapshot.state) or snapshot.history.is_stale:
+    if snapshot.running_command or snapshot.state.pending or snapshot.history.is_stale:
         fix = f"the state may be incomplete. Unless that is the address of one of your nodes, {fix}"
     for record in records:
         if record.name in hosts and record.id not in known:
@@ -421,8 +421,8 @@ def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
     down.update(snapshot.survey.losses.replaced)
     return {
         entry["id"]: public_name(entry["inputs"])
-        for entry in snapshot.resources
-        if entry["type"].endswith("DnsRecord") and node_of_record(entry["inputs"]) not in down
+        for entry in snapshot.state.entries(":DnsRecord")
+        if node_of_record(entry["inputs"]) not in down
     }
 
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
-from typing import Any
 
 from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
@@ -19,12 +18,14 @@ from honeydue.clients.kubernetes.client import ALL_NAMESPACES
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.kubernetes.lock import Operation, current
 from honeydue.clients.kubernetes.objects import in_app_namespace
+from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.errors import OpsError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History
+from honeydue.release.history.store import read_history
 from honeydue.release.verification import smoke_test
 from ops.cluster import old_cluster
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
@@ -51,7 +52,8 @@ class Snapshot:
 
     stack: Stack
     errors: dict[Source, OpsError] = field(default_factory=dict)
-    state: Mapping[str, Any] | None = None
+    state: State = field(default_factory=State)
+    has_state: bool = False
     updates: Sequence[Update] = ()
     """The stack's latest Pulumi operations, such as updates and refreshes, newest first."""
     url_results: Sequence[urls.UrlResult] = ()
@@ -65,18 +67,13 @@ class Snapshot:
     forged: ForgedPlanError | None = None
 
     @property
-    def resources(self) -> Sequence[dict[str, Any]]:
-        """The entries of Pulumi's state."""
-        return self.state["resources"] if self.state else ()
-
-    @property
     def running_command(self) -> Operation | None:
         """The `ops` command that holds the cluster lock, or None if the lock is free or stale."""
         return self.operation if self.operation and not self.operation.killed else None
 
     @cached_property
     def history(self) -> History:
-        return self.stack.history() if self.state else History()
+        return read_history(self.state.resources)
 
     @cached_property
     def services(self) -> Services:
@@ -97,11 +94,12 @@ def take_snapshot(stack: Stack) -> Snapshot:
         with snapshot.reading(Source.STATE):
             history = pool.submit(stack.backend.updates, 10)
             snapshot.state = stack.backend.state()
+            snapshot.has_state = True
             snapshot.updates = history.result()
         url_results = pool.submit(
             smoke_test.check_urls, snapshot.services, snapshot.history.login_header
         )
-        if snapshot.state:
+        if snapshot.has_state:
             snapshot.survey = take_survey(stack)
             if snapshot.survey.hetzner_error:
                 snapshot.errors[Source.HETZNER] = snapshot.survey.hetzner_error
@@ -131,9 +129,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     snapshot.cluster = cluster
     with snapshot.reading(Source.DRIFT):
         expected = old_cluster.current.expected(snapshot.stack, cluster)
-        snapshot.drifts = detection.compare(
-            cluster, snapshot.stack.backend.state()["resources"], expected
-        )
+        snapshot.drifts = detection.compare(cluster, snapshot.state.objects, expected)
 
 
 def _read_objects(cluster: Cluster) -> Objects:

@@ -17,7 +17,6 @@ from honeydue.clients.cloudflare import (
     public_name,
 )
 from ops.pulumi.stack import Stack
-from ops.vendors.state import pending_types
 
 
 def put_back(stack: Stack, node: str) -> None:
@@ -70,5 +69,5 @@ def note_parked(stack: Stack, nodes: Collection[str]) -> None:
     ]
     for entry in records:
         entry["inputs"]["name"] = entry["outputs"]["name"] = parked_name(entry["inputs"])
-    if records and not pending_types(state):  # An import would drop pending operations.
+    if records and not state.pending_operations:  # An import would drop pending operations.
         stack.backend.replace_state(state)

@@ -83,10 +83,7 @@ def allow(stack: Stack, address: str) -> None:
 
 def undeclared_rules(stack: Stack) -> list[str]:
     """Describe what the live firewall admits beyond the stack file. Raises OpsError."""
-    resources = stack.backend.state()["resources"]
-    applied = [
-        entry["inputs"] for entry in resources if entry["type"].endswith("firewall:Firewall")
-    ]
+    applied = [entry["inputs"] for entry in stack.backend.state().entries("firewall:Firewall")]
     if not applied:
         return []
     cloudflare = [

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import uuid
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from typing import Any, Final
 
 from honeydue.clients.pulumi.state import EXTRAS_PAGE, SECRET, describe, is_ignored
@@ -50,9 +50,10 @@ def complete_state(stack: Stack, request: Request) -> None:
     vendors = Vendors(stack)
     state = stack.backend.export()
     interrupted = _interrupted(state)
+    pending_types = [pending["resource"]["type"] for pending in state.pending_operations]
     unavailable = vendors.unavailable()
     for prefix, error in unavailable.items():
-        if any(type_.startswith(prefix) for type_ in pending_types(state)):
+        if any(type_.startswith(prefix) for type_ in pending_types):
             raise error
         say(f"{error.what}. Its resources will not be refreshed.", "yellow")
     reachable = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
@@ -88,19 +89,9 @@ def _refuse_foreign(planned: Resources, state: Exported) -> None:
         )
 
 
-def pending_types(state: Mapping[str, Any] | None) -> list[str]:
-    """Return the types of the resources with pending operations, whether running or interrupted."""
-    operations = (state or {}).get("pending_operations") or ()
-    return [pending["resource"]["type"] for pending in operations]
-
-
 def _interrupted(state: Exported) -> Resources:
     """Return the resources that an interrupted `pulumi up` was creating, by URN."""
-    begun = [
-        pending
-        for pending in state.get("pending_operations") or ()
-        if pending["type"] == "creating"
-    ]
+    begun = [pending for pending in state.pending_operations if pending["type"] == "creating"]
     return {pending["resource"]["urn"]: pending["resource"] for pending in begun}
 
 
@@ -193,7 +184,7 @@ def note_applied(stack: Stack, change: Change) -> None:
     before = stack.history().infrastructure
     after = applied(before, change)
     # `pulumi stack import` would drop the state's pending operations.
-    if not before or after == before or pending_types(stack.backend.state()):
+    if not before or after == before or stack.backend.state().pending:
         return
     state = stack.backend.export()
     for entry in state["resources"]:
@@ -215,7 +206,7 @@ def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
         time=timestamp(),
         user=Origin.of(stack.folder).user,
     )
-    sequence = store.next_sequence(stack.backend.state()["resources"])
+    sequence = store.next_sequence(stack.backend.state().resources)
     replaced = {path: value(history.infrastructure, path) for path in change}
     encoded = store.encode(history.appended(revision, replaced).succeeded(), sequence)
     return encoded | {key: _secret(encoded[key]) for key in store.SECRET_FIELDS}

@@ -22,6 +22,7 @@ from lightkube.resources.networking_v1 import Ingress
 from honeydue.application import job_runs, rollout
 from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
 from honeydue.clients.kubernetes.client import Manifest
+from honeydue.clients.pulumi.state import State
 from honeydue.config.operation import Operation
 from honeydue.kubernetes import access, chart_job
 from honeydue.release.run import inspection
@@ -102,11 +103,10 @@ def rerun(
     settings = sample.settings(*changes, stack=stack)
     monkeypatch.setattr("honeydue.release.run.inputs.load_settings", lambda: settings)
     entries = [{"id": item.outputs.get("id", item.name), **vars(item)} for item in state]
-    deployment = {"resources": entries}
 
     def program() -> None:
         """Pass the state and the operation in the way that `ops` does."""
-        runpy.run_path(str(MAIN), {"request": Request(operation, export=lambda: deployment)})
+        runpy.run_path(str(MAIN), {"request": Request(operation, state=State(entries))})
 
     def apply(resource: Recorded) -> Mapping[str, Any]:
         result = outputs(resource)

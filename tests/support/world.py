@@ -23,6 +23,7 @@ import pytest
 
 from honeydue import health
 from honeydue.clients.kubernetes.cluster import Node
+from honeydue.clients.pulumi.state import State
 from honeydue.clients.registry import Credentials
 from honeydue.config import changes
 from honeydue.config.changes import Config
@@ -365,7 +366,7 @@ class Clone(Stack):
         self.world, self.name, self.named, self.changes = world, "prod", False, []
         self.folder, self.full_name = Path(world.clone), "prod"
         self.settings = settings or _Settings(world.files, world.clone)
-        self.backend: Any = _Anything(state=lambda: {"resources": []}, url=str)
+        self.backend: Any = _Anything(state=State, url=str)
         self.engine: Any = _Anything(up=self._up, warnings=[], log="")
 
     def _up(self, request: Request, **_: Any) -> None:

@@ -1,4 +1,4 @@
-"""Reads the stack's Pulumi state from within the Pulumi program, with `pulumi stack export`.
+"""Reads the stack's Pulumi state, for the program and for `ops`, with `pulumi stack export`.
 
 The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_stack_export/.
 """
@@ -6,9 +6,7 @@ The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextvars import copy_context
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -32,13 +30,25 @@ Entry = dict[str, Any]
 
 @dataclass(frozen=True)
 class State:
-    """The resources in Pulumi's state at one moment."""
+    """Pulumi's state at one moment. To edit it, `ops` uses `Backend.export` instead."""
 
     resources: Sequence[Entry] = field(default=(), repr=False)
+    """The current resources. Those that `is_ignored` are omitted, so none is taken for a node."""
+    replaced: Sequence[Entry] = field(default=(), repr=False)
+    """The resources that were replaced, and only await deletion."""
+    pending: Mapping[str, str] = field(default_factory=dict)
+    """The type of each resource with a running or interrupted operation, by its URN."""
+    foreign: Sequence[str] = ()
+    """The URNs of the resources that the operator has added to the program."""
+    secrets_provider: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     def of_type(self, name: str) -> list[Mapping[str, Any]]:
         """Return the outputs of each resource whose type ends with `name`, such as `:Server`."""
-        return [entry["outputs"] for entry in self.resources if entry["type"].endswith(name)]
+        return [entry["outputs"] for entry in self.entries(name)]
+
+    def entries(self, name: str) -> list[Entry]:
+        """Like `of_type`, but return the whole entries."""
+        return [entry for entry in self.resources if entry["type"].endswith(name)]
 
     @property
     def objects(self) -> list[Entry]:
@@ -46,32 +56,19 @@ class State:
         return [entry for entry in self.resources if entry["type"].startswith("kubernetes:")]
 
     @property
+    def outputs(self) -> Mapping[str, Any]:
+        """The stack outputs. Empty before the first update."""
+        roots = self.of_type(ROOT)
+        return roots[0] if roots else {}
+
+    @property
     def kubeconfig(self) -> str | None:
         """The admin's kubeconfig from the stack outputs. None before the first update."""
-        roots = self.of_type(ROOT)
-        return roots[0].get("adminKubeconfig") if roots else None
+        return self.outputs.get("adminKubeconfig")
 
 
-def start_reading(source: Callable[[], dict[str, Any]] | None = None) -> Future[State]:
-    """Run `read` in the background."""
-    pool = ThreadPoolExecutor(1)
-    reading = pool.submit(copy_context().run, read, source)
-    pool.shutdown(wait=False)
-    return reading
-
-
-def read(source: Callable[[], dict[str, Any]] | None = None) -> State:
-    """Export Pulumi's current state, unless `source` provides it. Raises OpsError.
-
-    Resources that were replaced and only await deletion are omitted.
-    """
-    deployment = source() if source else _export()
-    entries = [entry for entry in deployment["resources"] if not entry.get("delete")]
-    entries.sort(key=lambda entry: entry["urn"])
-    return State([{"inputs": {}, "outputs": {}, **entry} for entry in entries])
-
-
-def _export() -> dict[str, Any]:
+def read() -> State:
+    """Export the state of the stack that this Pulumi program runs for. Raises OpsError."""
     stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
     command = ("stack", "export", "--show-secrets", "--non-interactive", "--stack", stack)
     done = processes.run("pulumi", *command)
@@ -88,11 +85,8 @@ def _export() -> dict[str, Any]:
     return parse(done.stdout)
 
 
-def parse(exported: str) -> dict[str, Any]:
-    """Return the `deployment` field of `pulumi stack export --show-secrets`, secrets unwrapped.
-
-    `resources` omits those that `is_ignored`, so that no reader takes one for a node or its record.
-    `foreign` lists the URNs of all foreign resources.
+def parse(exported: str) -> State:
+    """Parse the output of `pulumi stack export --show-secrets`.
 
     Raises OpsError if the state is too old for this version of the program.
     """
@@ -103,11 +97,16 @@ def parse(exported: str) -> dict[str, Any]:
             "Nothing was changed",
             'upgrade it to 3.2.0 first; see "Upgrading an older stack" in CHANGELOG.md',
         )
-    resources = deployment["resources"]
-    return deployment | {
-        "resources": [entry for entry in resources if not is_ignored(entry)],
-        "foreign": [entry["urn"] for entry in resources if is_foreign(entry["urn"])],
-    }
+    resources = sorted(deployment["resources"], key=lambda entry: entry["urn"])
+    ours = [{"inputs": {}, "outputs": {}, **entry} for entry in resources if not is_ignored(entry)]
+    pending = [operation["resource"] for operation in deployment.get("pending_operations") or ()]
+    return State(
+        resources=[entry for entry in ours if not entry.get("delete")],
+        replaced=[entry for entry in ours if entry.get("delete")],
+        pending={entry["urn"]: entry["type"] for entry in pending},
+        foreign=[entry["urn"] for entry in resources if is_foreign(entry["urn"])],
+        secrets_provider=deployment.get("secrets_providers") or {},
+    )
 
 
 def is_foreign(urn: str) -> bool:

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
-from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 import pulumi
 import yaml
 
 from honeydue import suggest
+from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
 from honeydue.clients.pulumi.state import State
 from honeydue.cloudflare import client_limit
@@ -40,8 +38,8 @@ class Request:
     operation: Operation | None = None
     inspection: Inspection | None = None
     """With this, the program reverts exactly the drift that the operator has seen."""
-    export: Callable[[], dict[str, Any]] | None = None
-    """Returns the result of `state.parse`, so that `ops` and the program share one export."""
+    state: State | None = None
+    """With this, `ops` and the program share one export."""
 
 
 @dataclass(frozen=True)
@@ -57,13 +55,13 @@ class Inputs:
     """The inspection of the cluster that `ops` has shown to the operator."""
 
 
-def read_inputs(request: Request, export: Future[State]) -> Inputs:
-    """Return the inputs of this run, once the state is exported. Raises pulumi.RunError."""
+def read_inputs(request: Request) -> Inputs:
+    """Return the inputs of this run. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     _name_the_stack_in_advice(stack)
     overrides.refuse_for_a_real_stack(stack)
     wanted = request.operation or operation.with_skips(Deploy())
-    previous = export.result()
+    previous = request.state or state.read()
     file = parsing.decoded(all_config())
     client_limit.require_removed(previous.resources, file)
     history = _read_history(previous)

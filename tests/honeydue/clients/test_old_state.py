@@ -23,4 +23,4 @@ def test_a_stack_that_is_older_than_the_previous_version_is_refused() -> None:
 
 
 def test_the_operators_own_aaaa_record_is_accepted() -> None:
-    assert state.parse(exported("", "mail-aaaa"))["foreign"]
+    assert state.parse(exported("", "mail-aaaa")).foreign

@@ -10,7 +10,6 @@ from typing import Final
 import httpx2
 import pytest
 
-from honeydue.clients.pulumi import state
 from honeydue.release.drift import detection
 from honeydue.release.run.inspection import inspect_cluster
 from ops import cli
@@ -357,5 +356,5 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     assert prod.ops("deploy bbbbbbb --yes") == 0
 
     assert was_locked == [False, True]
-    seen, previous = prod.pulumi.updates[0].inspection, state.read(prod.stack.backend.state)
+    seen, previous = prod.pulumi.updates[0].inspection, prod.stack.backend.state()
     assert inspect_cluster(previous, detection.unmodified, seen, ignores_lock=False) is seen

@@ -41,7 +41,7 @@ def running(name: str, log: str = "", minutes: float = 60) -> FakeCluster:
 
 def snapshot_of(prod: FakeProduction, cluster: FakeCluster) -> Snapshot:
     listed = Objects(pods=cluster.all(Pod))
-    return Snapshot(prod.stack, state={"resources": []}, cluster=cluster, objects=listed)
+    return Snapshot(prod.stack, state=prod.stack.backend.state(), cluster=cluster, objects=listed)
 
 
 def findings(lines: Iterable[checks.Line]) -> list[Finding]:

@@ -18,7 +18,7 @@ from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
 
 def out_of_dns(prod: FakeProduction, not_ready: str = "") -> set[str]:
     settings = prod.stack.settings.checked()
-    previous = state.read(prod.stack.backend.state)
+    previous = prod.stack.backend.state()
     servers = plan_servers(settings.cluster, previous, Deploy())
     readiness = {name: name != not_ready for name in NODES}
     return nodes_out_of_dns(settings, previous, servers, readiness)
@@ -56,7 +56,7 @@ def test_a_server_that_never_joined_stays_out_unless_the_run_waits_for_it(
     prod: FakeProduction, minutes: int, expected: set[str]
 ) -> None:
     created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
-    resources = state.read(prod.stack.backend.state).resources
+    resources = prod.stack.backend.state().resources
     previous = state.State([{**entry, "created": created} for entry in resources])
     settings = prod.stack.settings.checked()
     planned = plan_servers(settings.cluster, previous, Deploy())
