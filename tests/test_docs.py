@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import shlex
 import subprocess
@@ -15,6 +16,7 @@ import yaml
 
 from honeydue.config.loading.messages import fields, is_secret
 from honeydue.config.models.settings import Settings
+from honeydue.release.run.deploy import deploy
 from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app
@@ -183,3 +185,7 @@ def test_the_snippets_of_everyday_tasks_are_valid_together() -> None:
         sample.config("secrets", sample.CONFIG["secrets"] | secrets),
     )
     assert problems == []
+
+
+def test_the_architecture_shows_the_real_deploy() -> None:
+    assert inspect.getsource(deploy) in (REPOSITORY / "docs/architecture.md").read_text()

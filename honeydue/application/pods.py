@@ -69,7 +69,7 @@ def pod_spec(
 ) -> core.PodSpecArgsDict:
     """Return the service's pod spec, including the overrides in its `patch` setting."""
     mounts = [*_writable(service), *_files(service, configuration)]
-    is_pre_deploy = service.name != service.service_name
+    is_pre_deploy = service.is_pre_deploy_job
     pod: core.PodSpecArgsDict = {
         "automount_service_account_token": service.reads_pods,
         "enable_service_links": False,  # avoids injected variables such as API_PORT=tcp://…

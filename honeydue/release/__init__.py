@@ -1,1 +1,1 @@
-"""Plans, deploys, verifies and records releases. Start reading at run/run.py."""
+"""Plans, deploys, verifies and records releases. Start reading at run/deploy.py."""

@@ -6,18 +6,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from honeydue.cloudflare import client_limit
-from honeydue.config.operation import Operation, Restore
+from honeydue.config.operation import Operation
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History, Origin
-from honeydue.release.planning import restore
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inputs import Request, in_clone
-from honeydue.release.run.inspection import Inspection, with_live_revisions
-from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
+from honeydue.release.run.inputs import Inputs, Request, make_plan
+from honeydue.release.run.inspection import Inspection
 from ops.cluster import old_cluster
 from ops.cluster.survey import Survey
 from ops.pulumi.failures import StalePlanError
@@ -46,9 +43,8 @@ class Observed:
         with suppress(OpsError):  # A rollback must work with a broken settings file.
             expected = old_cluster.current.expected(stack, cluster)
         try:
-            inspection = Inspection.of(cluster, stack.backend.state().resources, expected)
-            history = history.with_newest_in_cluster(inspection.newest_revision)
-            return Observed(with_live_revisions(history, cluster), inspection)
+            inspection = Inspection.of(cluster, stack.backend.state(), expected)
+            return Observed(inspection.applied_to(history), inspection)
         except UnreachableError:
             return Observed(history)
 
@@ -66,15 +62,9 @@ class Observed:
     def plan(self, stack: Stack, operation: Operation) -> Plan:
         """Return what the Pulumi program will do for this operation. Raises OpsError."""
         file = {} if operation.is_rollback else stack.settings.decrypted()
-        resources = stack.backend.state().resources
-        client_limit.require_removed(resources, file)
-        refuse_a_rename(resources, stack.name, file or self.history.infrastructure)
-        refuse_a_taint(resources)
-        if isinstance(operation, Restore):
-            plan = restore.plan(stack.name, self.history, operation, file)
-        else:
-            plan = Plan(self.history, stack.settings.checked(), operation)
-        return in_clone(replace(plan, drifts=self.drifts), stack.folder)
+        state = stack.backend.state()
+        inputs = Inputs.of(stack.name, operation, state, file, stack.settings.checked)
+        return make_plan(inputs, self.inspection or Inspection(), stack.folder)
 
     def situation(self, stack: Stack) -> Situation:
         file = None

@@ -190,10 +190,11 @@ class Engine:
         Otherwise the preview and the update would each start a process, and spend seconds importing
         the provider SDKs.
         """
-        arguments = {"request": replace(request, state=self._backend.state())}
         with chdir(self._cli.folder):
             try:
-                runpy.run_path("__main__.py", init_globals=arguments)
+                with fast_imports():
+                    main = runpy.run_path("__main__.py")["main"]
+                main(replace(request, state=self._backend.state()))
             except RunError as error:
                 # Pulumi prints an uncaught error twice, and a list of invalid settings is long.
                 log.error(str(error))

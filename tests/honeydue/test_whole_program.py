@@ -203,7 +203,7 @@ def test_an_interrupted_program_prints_no_traceback() -> None:
     script = """
 import runpy, unittest.mock
 with unittest.mock.patch("honeydue.release.run.inputs.read_inputs", side_effect=KeyboardInterrupt):
-    runpy.run_path("__main__.py")
+    runpy.run_path("__main__.py", run_name="__main__")
 """
     command = [sys.executable, "-c", script]
     result = subprocess.run(
@@ -221,7 +221,7 @@ def test_a_failed_run_leaves_no_task_for_a_later_test(monkeypatch: pytest.Monkey
         return vendor(resource)
 
     def pending_tasks() -> set[asyncio.Task[Any]]:
-        gc.unfreeze()  # The program freezes the objects that exist when it starts.
+        gc.unfreeze()  # `ops` freezes the objects that exist when it starts the program.
         return {item for item in gc.get_objects() if type(item) is asyncio.Task and not item.done()}
 
     earlier = pending_tasks()  # Tests with the real engine leave those of its gRPC servers.

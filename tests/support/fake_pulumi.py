@@ -31,7 +31,7 @@ from honeydue.release.run.inspection import Inspection
 Resource = dict[str, Any]
 
 STACK: Final = "prod"
-PROGRAM: Final = f"from {__name__} import REQUESTS; REQUESTS[:] = [request]"
+PROGRAM: Final = f"from {__name__} import REQUESTS\ndef main(request): REQUESTS[:] = [request]"
 """A `__main__.py` that only records its argument."""
 REQUESTS: Final[list[Request]] = []
 _MARK: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}

@@ -36,7 +36,7 @@ from tests.support.vendor_faults import RATE_LIMIT, Fault, inject
 BLOCK: Final = 33
 """127.33.0.0/16 is below the ranges that rehearsals use, so nothing listens there."""
 
-
+LAST_LINE: Final = "# The declarations end here."
 WAIT_FOR_NO_NODE: Final = """
 from honeydue.hetzner import join_cluster
 join_cluster.BOOT_SECONDS = 0
@@ -249,10 +249,14 @@ def _make_program(folder: Path) -> None:
     for name in ("honeydue", ".venv", "Pulumi.yaml"):
         (folder / name).symlink_to(REPOSITORY / name)
     shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", folder)
-    servers, cut, _ = (
-        (REPOSITORY / "__main__.py").read_text().partition("# The objects in the cluster.")
-    )
-    assert cut
-    without_release = re.sub(r"(?m)^(images|release) = .*(\n[ )].*)*", "", servers)
-    without_release = without_release.replace("release.start()", "None")
-    (folder / "__main__.py").write_text(without_release + WAIT_FOR_NO_NODE)
+    program = (REPOSITORY / "__main__.py").read_text()
+    for pattern, replacement in (
+        (r"(?s)    history.save_infrastructure.*?\ndef main", f"    {LAST_LINE}\n\ndef main"),
+        (r"(?s)    images = Images\(.*?\n    \)\n", ""),
+        (r"    history = .*\n", ""),
+        (r"stages.hold\(Stage.INFRASTRUCTURE\)", "None"),
+        (r"        declared.resources.warn_of_foreign.*\n.*stages.start.*\n", ""),
+    ):
+        program, count = re.subn(pattern, replacement, program)
+        assert count == 1, pattern
+    (folder / "__main__.py").write_text(WAIT_FOR_NO_NODE + program)

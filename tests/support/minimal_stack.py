@@ -13,7 +13,11 @@ PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys
 PROGRAM = """
 import pulumi
 
-pulumi.export("release", pulumi.Config("honeydue").require("release"))
+def main(request):
+    pulumi.export("release", pulumi.Config("honeydue").require("release"))
+
+if __name__ == "__main__":
+    main(None)
 """
 
 SETTINGS = """\

@@ -25,7 +25,7 @@ from honeydue.clients.kubernetes.client import Manifest
 from honeydue.clients.pulumi.state import State
 from honeydue.config.operation import Operation
 from honeydue.kubernetes import access, chart_job
-from honeydue.release.run import inspection
+from honeydue.release.run import inspection, rollouts
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import canary, observation, smoke_test
 from rehearsal.clouds.cloudflare import FakeCloudflare
@@ -106,7 +106,7 @@ def rerun(
 
     def program() -> None:
         """Pass the state and the operation in the way that `ops` does."""
-        runpy.run_path(str(MAIN), {"request": Request(operation, state=State(entries))})
+        runpy.run_path(str(MAIN))["main"](Request(operation, state=State(entries)))
 
     def apply(resource: Recorded) -> Mapping[str, Any]:
         result = outputs(resource)
@@ -144,10 +144,10 @@ def _connect(patch: pytest.MonkeyPatch, cluster: FakeRollout) -> None:
     """Give the program this cluster's API, clock and public URLs."""
     for module in (access, inspection):  # The mocks' certificates cannot be loaded.
         patch.setattr(module, "shared_client", lambda _: cluster)
-    cluster.own_the_clock(patch, job_runs, rollout, canary, observation, smoke_test)
+    cluster.own_the_clock(patch, job_runs, rollout, rollouts, canary, observation, smoke_test)
     for module, seconds in ((rollout, 15), (canary, 30), (observation, 60)):
         patch.setattr(module, "POLL_SECONDS", seconds)  # Every poll costs CPU time.
-    patch.setattr("honeydue.release.run.run.TRAEFIK_SECONDS", 0)
+    patch.setattr("honeydue.release.run.steps.TRAEFIK_SECONDS", 0)
     send, resolve = httpx.HTTPTransport.handle_request, socket.getaddrinfo
 
     def respond(transport: httpx.HTTPTransport, request: httpx.Request) -> httpx.Response:

@@ -1,4 +1,4 @@
-"""Simulate releases without a cluster, in the order of release/run/run.py.
+"""Simulate releases without a cluster, in the order of release/run/deploy.py.
 
 tests/honeydue/release/run/test_run.py checks that the program follows that order.
 """

@@ -467,6 +467,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "ops.rebuild.run.take_survey": lambda _: _current[0].survey,
         "ops.rebuild.steps.take_survey": lambda _: _current[0].survey,
         "ops.cluster.survey.take_survey": lambda _: _current[0].survey,
+        "honeydue.release.history.store.read_history": lambda _: _current[0].history,
         "ops.vendors.dns.take_out": _take_out,
         "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),
         "ops.vendors.images.parse": lambda _, config: settings_of(config),

@@ -479,6 +479,10 @@ class Service(ServiceConfig):
     """The preset's Dockerfile stage that the image is built from, if any."""
 
     @property
+    def is_pre_deploy_job(self) -> bool:
+        return self.name != self.service_name
+
+    @property
     def routes(self) -> list[Route]:
         parts = (entry.partition("/") for entry in self.hosts)
         return [Route(host, f"/{path}", self.name) for host, _, path in parts]

@@ -180,7 +180,7 @@ class Settings(Section):
 
         Such a Job runs migrations, so it bypasses the connection pooler if `directHost` is set.
         """
-        return self.direct_connection if service.name != service.service_name else self.connection
+        return self.direct_connection if service.is_pre_deploy_job else self.connection
 
     def database_ca_of(self, service: Service) -> str | None:
         """Return the database's CA certificates to mount into the service's pods, if any."""
@@ -211,7 +211,7 @@ class Settings(Section):
         """Return the variables that a service gets from the shared `honeydue:environment`."""
         shared = preset.shared_with(service, self.environment)
         written = self._config.get("honeydue:environment") or {}
-        if service.name != service.service_name and written.get(preset.CONNECTIONS) is None:
+        if service.is_pre_deploy_job and written.get(preset.CONNECTIONS) is None:
             shared.pop(preset.CONNECTIONS, None)  # The default depends on the number of replicas.
         if preset.is_honeydue(self.services):
             for part, value in self.connection_of(service).items():

@@ -136,7 +136,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "authority": settings.database_ca_of(pod),
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
-        "waits for": sorted(set(pod.calls) - {pod.name}) if pod.name == pod.service_name else None,
+        "waits for": None if pod.is_pre_deploy_job else sorted(set(pod.calls) - {pod.name}),
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})

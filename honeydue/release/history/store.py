@@ -23,7 +23,7 @@ import pulumi
 
 from honeydue.clients.pulumi.internals import value_of
 from honeydue.cloudflare import client_limit
-from honeydue.config import changes
+from honeydue.config import changes, release_settings
 from honeydue.release.history.history import History, Revision
 from honeydue.release.history.release import Release
 
@@ -125,6 +125,12 @@ class Store(pulumi.ComponentResource):
         """Declare the history's Stash resources unchanged, so that Pulumi does not delete them."""
         for name in get_args(Checkpoint):
             pulumi.Stash(name, input=_encrypted(self._stored.get(name, _EMPTY)))
+
+    @staticmethod
+    def save_infrastructure(config: changes.Config, opts: pulumi.ResourceOptions) -> None:
+        """Declare the Stash with the infrastructure settings, which a rollback will reuse."""
+        settings = json.dumps(release_settings.infrastructure_of(config), sort_keys=True)
+        pulumi.Stash("infrastructure", input=pulumi.Output.secret(settings), opts=opts)
 
     async def save(self, checkpoint: Checkpoint, history: History) -> bool:
         """Write the release history to the Stash named `checkpoint`, and wait until it is saved.

@@ -1,1 +1,1 @@
-"""The steps of `pulumi up`, from loading the plan to pruning. run.py lists them in order."""
+"""The steps of `pulumi up`, from loading the plan to pruning. deploy.py lists them in order."""

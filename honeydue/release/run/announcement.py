@@ -1,4 +1,4 @@
-"""Prints what a run will change, before it changes anything."""
+"""Prints what a run will change, before it changes anything, and then its progress."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pulumi
 from honeydue import suggest
 from honeydue.config.models import alerts, services
 from honeydue.images.checkout import Checkout
+from honeydue.local.waiting import Report
 from honeydue.release.drift import detection
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
@@ -72,3 +73,19 @@ def preview_summary(plan: Plan, project: Path) -> list[Line]:
             lines.append(("checkout", f"{checkout.folder} is {checkout.compare(commit, head)}"))
             lines.append(("", f"To release the checked-out commit: {command} {head}"))
     return lines
+
+
+def progress(prefix: str = "") -> Report:
+    """Return a function that shows a line of progress, unless it repeats the previous one.
+
+    That function raises if Pulumi has exited, which stops the deploy. So a step must call it often.
+    """
+    shown = ""
+
+    def report(line: str) -> None:
+        nonlocal shown
+        log = pulumi.log.debug if line == shown else pulumi.log.info
+        log(prefix + line, ephemeral=True)
+        shown = line
+
+    return report

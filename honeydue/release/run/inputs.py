@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -15,19 +15,19 @@ from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
 from honeydue.clients.pulumi.state import State
 from honeydue.cloudflare import client_limit
-from honeydue.config import operation, overrides, stacks
+from honeydue.config import overrides, stacks
+from honeydue.config.changes import Config
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
 from honeydue.config.models.base import INHERITED
 from honeydue.config.models.settings import Settings
-from honeydue.config.operation import Deploy, Operation, Restore
-from honeydue.errors import UnreachableError
+from honeydue.config.operation import Deploy, Operation, Restore, with_skips
 from honeydue.images.checkout import Checkout
 from honeydue.release.history import store
 from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inspection import Inspection, cluster_of, with_live_revisions
+from honeydue.release.run.inspection import Inspection
 from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
 
 
@@ -46,43 +46,55 @@ class Request:
 class Inputs:
     """What a Pulumi run starts from. No other part of the program looks these up."""
 
-    plan: Plan
+    operation: Operation
+    settings: Settings
+    history: History
     previous: State
-    is_from_ops: bool = False
-    """True if `ops` started this run. It then prints the dangers and the next steps."""
-    ignores_lock: bool = False
-    inspection: Inspection | None = None
-    """The inspection of the cluster that `ops` has shown to the operator."""
+
+    @staticmethod
+    def of(
+        stack: str,
+        operation: Operation,
+        previous: State,
+        file: Config,
+        validate_file: Callable[[], Settings],
+    ) -> Inputs:
+        """Choose the settings to apply. Raises OpsError if no run can start from this state.
+
+        `file` is the decrypted stack file. Only a deploy needs all of it to be valid.
+        """
+        history = store.read_history(previous.resources)
+        infrastructure = history.infrastructure if operation.is_rollback else file
+        client_limit.require_removed(previous.resources, file)
+        refuse_a_rename(previous.resources, stack, infrastructure)
+        refuse_a_taint(previous.resources)
+        if isinstance(operation, Restore):
+            settings = restore.plan(stack, history, operation, file).settings
+        else:
+            settings = validate_file()
+        return Inputs(operation, settings, history, previous)
 
 
 def read_inputs(request: Request) -> Inputs:
-    """Return the inputs of this run. Raises pulumi.RunError."""
+    """Return the inputs of this Pulumi program. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     _name_the_stack_in_advice(stack)
     overrides.refuse_for_a_real_stack(stack)
-    wanted = request.operation or operation.with_skips(Deploy())
+    operation = request.operation or with_skips(Deploy())
     previous = request.state or state.read()
-    file = parsing.decoded(all_config())
-    client_limit.require_removed(previous.resources, file)
-    history = _read_history(previous)
-    infrastructure = history.infrastructure if wanted.is_rollback else file
-    refuse_a_rename(previous.resources, stack, infrastructure)
-    refuse_a_taint(previous.resources)
-    if isinstance(wanted, Restore):
-        plan = restore.plan(stack, history, wanted, file)
-    else:
-        plan = Plan(history, load_settings(), wanted)
-    return Inputs(
-        plan=in_clone(plan, Path.cwd()),
-        previous=previous,
-        is_from_ops=bool(request.operation),
-        ignores_lock=operation.is_set(operation.IGNORE_LOCK),
-        inspection=request.inspection,
+    return Inputs.of(stack, operation, previous, parsing.decoded(all_config()), load_settings)
+
+
+def make_plan(inputs: Inputs, inspection: Inspection, project: Path) -> Plan:
+    """Return what a run in the clone `project` will do. `ops` shows it, and the program runs it."""
+    history = inspection.applied_to(inputs.history)
+    plan = Plan(
+        history, inputs.settings, inputs.operation, inspection.drifts, origin=Origin.of(project)
     )
+    return replace(plan, older_commits=_older_commits(plan, project))
 
 
-def in_clone(plan: Plan, project: Path) -> Plan:
-    """Add to a plan what depends on where it runs: the clone, and the age of its commits."""
+def _older_commits(plan: Plan, project: Path) -> list[str]:
     intended = None if plan.target else plan.history.intended_release
     running = intended.commits if intended else {}
     pairs = {
@@ -90,12 +102,11 @@ def in_clone(plan: Plan, project: Path) -> Plan:
         for name, commit in plan.release.commits.items()
         if running.get(name, commit) != commit
     }
-    older = [
+    return [
         commit
         for (commit, other), service in pairs.items()
         if _is_older(Checkout(project, plan.settings.config, service), plan.history, commit, other)
     ]
-    return replace(plan, origin=Origin.of(project), older_commits=older)
 
 
 def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> bool:
@@ -118,14 +129,6 @@ def _name_the_stack_in_advice(stack: str) -> None:
         os.environ.setdefault(suggest.FULL_NAME, f"{organization}/{stack}")
     if stack != stacks.short_name(os.environ.get("PULUMI_STACK", stacks.PRODUCTION)):
         os.environ.setdefault(suggest.STACK, suggest.full_name(stack))
-
-
-def _read_history(previous: State) -> History:
-    history = store.read_history(previous.resources)
-    if history.unfinished_deploys and (cluster := cluster_of(previous)):
-        with suppress(UnreachableError):  # `inspect_cluster` reports it.
-            return with_live_revisions(history, cluster)
-    return history
 
 
 def load_settings() -> Settings:

@@ -16,7 +16,7 @@ from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
 from honeydue.clients.kubernetes.objects import filled, is_true, name_of
-from honeydue.clients.pulumi.state import Entry, State
+from honeydue.clients.pulumi.state import State
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection, revert
@@ -33,11 +33,12 @@ class Inspection:
     generations: revert.Generations = field(default_factory=dict)
     node_readiness: Mapping[str, bool] | None = None
     newest_revision: int = 0
+    live_revisions: Collection[int] = ()
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
     @staticmethod
-    def of(cluster: Cluster, resources: list[Entry], expected: detection.Expected) -> Inspection:
+    def of(cluster: Cluster, state: State, expected: detection.Expected) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
         with ThreadPoolExecutor(1) as pool:
             nodes = pool.submit(cluster.all, Node)
@@ -50,20 +51,17 @@ class Inspection:
             if not filled(deployment.status).availableReplicas
         ]
         readiness = {name_of(node): is_true(node, "Ready") for node in nodes.result()}
-        drifts = detection.compare(cluster, resources, expected)
+        drifts = detection.compare(cluster, state.objects, expected)
         newest = rollout.newest_revision(deployments)
-        return Inspection(drifts, down, generations, readiness, newest)
+        live = rollout.live_revisions(deployments)
+        return Inspection(drifts, down, generations, readiness, newest, live)
 
+    def applied_to(self, history: History) -> History:
+        """Return the release history, with what only the cluster knows about its deploys.
 
-def with_live_revisions(history: History, cluster: Cluster) -> History:
-    """Return the release history, noting which unfinished deploys did reach the cluster.
-
-    Kubernetes continues a rollout after `pulumi up` is interrupted. The stored history may
-    therefore not show that a Deployment now runs that deploy's pods.
-    """
-    if not history.unfinished_deploys:
-        return history
-    return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
+        Kubernetes continues a rollout after `pulumi up` is interrupted, and the state may be stale.
+        """
+        return history.with_newest_in_cluster(self.newest_revision).with_live(self.live_revisions)
 
 
 def cluster_of(previous: State) -> Cluster | None:
@@ -74,7 +72,7 @@ def cluster_of(previous: State) -> Cluster | None:
 
 
 def inspect_cluster(
-    previous: State, expected: detection.Expected, known: Inspection | None, *, ignores_lock: bool
+    previous: State, expected: detection.Expected, known: Inspection | None
 ) -> Inspection:
     """Compare the live cluster with Pulumi's state to find drift, unless that is already `known`.
 
@@ -83,11 +81,11 @@ def inspect_cluster(
     if not (cluster := cluster_of(previous)):
         return Inspection()
     try:
-        if not ignores_lock:
+        if not operation.is_set(operation.IGNORE_LOCK):
             _respect_lock(cluster)
         if known and expected is detection.unmodified:  # Only the program knows about a move.
             return known
-        return Inspection.of(cluster, previous.objects, expected)
+        return Inspection.of(cluster, previous, expected)
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the Pulumi state: {error.what}\n"

@@ -2,17 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Any
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
 import pulumi
 
+from honeydue.application.stages import Stages
 from honeydue.clients.pulumi import state
-from honeydue.errors import Cause
-from honeydue.release.history.history import timestamp
-from honeydue.release.history.release import Release
+from honeydue.errors import OpsError
+from honeydue.health.requests import Counts
+from honeydue.release.history.history import Phase, timestamp
 from honeydue.release.history.store import Store
 from honeydue.release.planning.plan import Plan
+
+
+class Results(NamedTuple):
+    """The fields of a revision that its verification fills in."""
+
+    verification: str
+    notes: tuple[str, ...]
+    failing_urls: tuple[str, ...]
+    failing_services: tuple[str, ...]
+
+
+def declare_history(plan: Plan, previous: state.State) -> Store:
+    """Declare the history's resources, except for the checkpoints that a `Recorder` will save."""
+    store = Store(previous.resources)
+    if not plan.has_revision or pulumi.runtime.is_dry_run():
+        store.keep_checkpoints()
+    return store
 
 
 class Recorder:
@@ -22,60 +40,71 @@ class Recorder:
     nothing adds no entry.
     """
 
-    def __init__(self, plan: Plan, previous: state.State, failing_urls: list[str]) -> None:
+    def __init__(self, plan: Plan, store: Store, stages: Stages) -> None:
         self.history = plan.history
+        self.phase: Phase = "infrastructure"
+        """The phase that a failure would be recorded with."""
+        self.is_targeted = False
+        """True for `pulumi up --target`. This is known after `record_start`."""
         self._plan = plan
-        self._store = Store(previous.resources)
+        self._store = store
+        self._wait = stages.wait
         self._time = timestamp()
         self._has_ended = False
-        self._has_revision = plan.has_revision and not pulumi.runtime.is_dry_run()
-        if self._has_revision:
-            self.history = plan.started(failing_urls, self._time)
-        else:
-            self._store.keep_checkpoints()
 
-    async def start(self) -> bool:
-        """Save the pending revision, and return whether this is a targeted run.
+    def record_start(self, failing_urls: Sequence[str]) -> None:
+        """Save the pending revision.
 
         Pulumi does not tell a program about `--target`, but then skips the revision's Stash. Such a
         run is recorded at once. One without a revision has no changed setting to skip.
         """
-        if not self._has_revision or await self._store.save("revision-started", self.history):
-            return False
-        self.history = self._plan.targeted(self._time)
-        await self._end()
-        return True
+        if not self._plan.has_revision:
+            return
+        self.history = self._plan.started(failing_urls, self._time)
+        if not self._wait(self._store.save("revision-started", self.history)):
+            self.is_targeted = True
+            self.history = self._plan.targeted(self._time)
+            self._wait(self._end())
 
-    async def prepare(self, built: Release, **results: Any) -> None:
-        """Record the image digests, the backup's ID and the upcoming migrations in the history."""
+    def record_preparation(self, built: Plan, backup: str, baseline: Mapping[str, Counts]) -> None:
+        """Save the image digests, the backup's ID and the upcoming migrations."""
         if self._plan.deploys:
-            self.history = self.history.with_release(built).with_results(**results)
-        if self._has_revision:
-            await self._store.save("revision-prepared", self.history)
+            migrations = tuple(job.service_name for job in built.migrations)
+            self.history = self.history.with_release(built.release).with_results(
+                backup=backup,
+                phase="migration" if migrations else "rollout",
+                migrations=migrations,
+                baseline=baseline,
+            )
+        if self._plan.has_revision:
+            self._wait(self._store.save("revision-prepared", self.history))
 
     def note_live(self, numbers: Collection[int]) -> None:
         self.history = self.history.with_live(numbers)
 
-    async def succeed(self, built: Release, rollouts: dict[str, list[str]], **results: Any) -> None:
-        if not self._plan.deploys and not built.is_like(self._plan.release):
+    def record_success(self, built: Plan, rollouts: dict[str, list[str]], results: Results) -> None:
+        if not self._plan.deploys and not built.release.is_like(self._plan.release):
             # `--replace` has rebuilt a lost image, with a different digest.
             started = self._plan.started([], self._time)
-            self.history = started.with_results(action="deploy").with_release(built)
+            self.history = started.with_results(action="deploy").with_release(built.release)
         if self.history.revisions[-1].status == "pending":
-            self.history = self.history.with_results(**results).succeeded()
-        self.history = self.history.model_copy(update={"rollouts": rollouts})
-        await self._end()
+            self.history = self.history.with_results(**results._asdict()).succeeded()
+        verified = self.history.rollouts | rollouts
+        self.history = self.history.model_copy(update={"rollouts": verified})
+        self._wait(self._end())
 
-    async def stop(self, reason: str, cause: Cause, **details: Any) -> None:
-        """Record that this `pulumi up` failed."""
+    def record_failure(self, error: OpsError) -> None:
         if self._has_ended:
             return
-        if self._has_revision:
-            self.history = self.history.failed(reason, cause, **details)
-        await self._end()
+        if self._plan.has_revision:
+            reason = error.what.partition("\n")[0]
+            self.history = self.history.failed(
+                reason, error.cause, phase=self.phase, failed_service=error.service
+            )
+        self._wait(self._end())
 
     async def _end(self) -> None:
         self._has_ended = True
         self._store.archive(self.history)
-        if self._has_revision:
+        if self._plan.has_revision:
             await self._store.save("revision-finished", self.history)

@@ -357,4 +357,4 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
 
     assert was_locked == [False, True]
     seen, previous = prod.pulumi.updates[0].inspection, prod.stack.backend.state()
-    assert inspect_cluster(previous, detection.unmodified, seen, ignores_lock=False) is seen
+    assert inspect_cluster(previous, detection.unmodified, seen) is seen

@@ -40,7 +40,8 @@ TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
 PROGRAM = """
 from honeydue.release.run.inputs import load_settings
 
-load_settings()  # Raises for a missing or invalid setting, or a plaintext secret.
+def main(request):
+    load_settings()  # Raises for a missing or invalid setting, or a plaintext secret.
 """
 Answer = Callable[..., None]
 

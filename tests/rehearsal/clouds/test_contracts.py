@@ -12,7 +12,7 @@ from honeydue.release.run.inputs import Request
 from ops.vendors.state import complete_state
 from rehearsal.fakes import ZONES
 from tests.rehearsal.clouds.contract import Contract
-from tests.support.lab import Lab
+from tests.support.lab import LAST_LINE, Lab
 
 pytestmark = pytest.mark.gate
 
@@ -20,8 +20,9 @@ pytestmark = pytest.mark.gate
 def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     contracts = Contract("hetzner", lab.hetzner.app), Contract("cloudflare", lab.cloudflare.app)
-    with (lab.program / "__main__.py").open("a") as program:
-        program.write("edge.route_traffic(addresses, nodes.servers, after=nodes)\n")
+    program = lab.program / "__main__.py"
+    records = "edge.route_traffic(addresses, nodes.servers, after=nodes)"
+    program.write_text(program.read_text().replace(LAST_LINE, records))
     with lab.serving():
         stack = lab.stack
         stack.settings.set("honeydue:dns.adminEmails", ["me@honeydue.test"])

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
+from unittest import mock
 
 import pytest
 from lightkube.resources.core_v1 import Secret
 
+from honeydue.alerts.heartbeat import Heartbeat
 from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config import operation
@@ -183,6 +185,36 @@ def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     assert not {"workloads-api", "workloads-worker"} & set(cluster.timeline)
 
 
+def test_nothing_changes_if_the_last_declaration_raises(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    monkeypatch.setattr(Heartbeat, "__init__", mock.Mock(side_effect=OpsError("a typo")))
+    with pytest.raises(OpsError, match="a typo"):
+        release(monkeypatch, cluster)
+    assert cluster.timeline == []
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("no_verify", ["0", "1"], ids=["its canary", "its rollout"])
+def test_the_wait_for_one_service_notices_the_failure_of_another(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, no_verify: str
+) -> None:
+    monkeypatch.setenv(operation.NO_VERIFY, no_verify)
+    cluster.behaviours |= {"admin": "never-ready", "worker": "crashes"}
+    with pytest.raises(OpsError, match="worker: its new pod cannot start"):
+        release(monkeypatch, cluster, with_service("admin", cpu="90m"))
+    assert "workloads-admin" in cluster.timeline
+    assert not cluster.deployments["admin"].spec.get("paused")
+
+
+@pytest.mark.gate
+def test_a_service_may_have_the_name_of_a_stage(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    release(monkeypatch, cluster, config("services.prerequisites", {"extends": "worker"}))
+    assert cluster.timeline.index(MIGRATION) < cluster.timeline.index("workloads-prerequisites")
+
+
 @pytest.mark.gate
 def test_a_worker_that_is_stopped_during_the_canary_stays_stopped(
     monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
@@ -203,11 +235,13 @@ def test_a_rollback_starts_all_pods_at_once_and_an_unavailable_service_first(
     root = replace(second.resources[0], type=ROOT, urn="", outputs=second.exports)
     for replicas in (0, 1):  # Its new pod is not available yet.
         cluster.deployments["worker"].change("kubectl", replicas=replicas)
+    cluster.timeline.clear()
     rollback = Restore(action="rollback", revision=1)
     recording = rerun(monkeypatch, state=[root, *second], operation=rollback, cluster=cluster)
     api = recording.named("workloads-api").urn
     assert api not in recording.closure(recording.named("workloads-worker"))
     assert api in recording.closure(recording.named("workloads-admin"))
+    assert cluster.timeline.index("workloads-worker") < cluster.timeline.index("workloads-api")
     assert ALL_AT_ONCE in cluster.timeline
 
 

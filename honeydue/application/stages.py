@@ -1,0 +1,154 @@
+"""Lets an ordinary function decide when Pulumi applies the resources that were declared.
+
+    with Stages() as stages:
+        Deployment("api", opts=stages.hold(Stage.WORKLOAD, "api"))
+        stages.start(deploy)  # It calls stages.apply(Stage.WORKLOAD, "api") after the migration.
+
+Stages must be applied in the order of their declaration. A resource can depend only on earlier
+ones, so with this rule no step can wait for a resource that is still held back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from concurrent import futures
+from contextvars import copy_context
+from enum import Enum, auto
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import pulumi
+
+from honeydue.clients.pulumi.internals import Declaration, amend_subtree
+from honeydue.errors import OpsError
+from honeydue.local import threads
+
+Result = TypeVar("Result")
+CHECK_SECONDS: Final = 1
+
+
+class Stage(Enum):
+    """What a deploy holds back. Other resources are applied as soon as their dependencies are."""
+
+    INFRASTRUCTURE = auto()
+    """The providers of everything outside the cluster."""
+    SETTINGS = auto()
+    """The copy of the infrastructure settings in Pulumi's state."""
+    CLUSTER = auto()
+    """The provider of everything inside the cluster."""
+    PREREQUISITES = auto()
+    """What follows the rollout of Redis, and precedes the backup."""
+    WORKLOAD = auto()
+    """One Deployment or CronJob, by its name."""
+    MIDDLEWARES = auto()
+    """The middlewares that call a service."""
+    ROUTE = auto()
+    """One Ingress, by its name."""
+    DNS = auto()
+    """The resource on which the DNS records and the heartbeat depend."""
+
+
+_Key = tuple[Stage, str]
+
+
+class Stages:
+    """Holds resources back until their stage is applied. A preview holds nothing back.
+
+    A stage is a future in `depends_on`. It adds no dependency to Pulumi's state.
+    """
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_event_loop()
+        self._gates: dict[_Key, asyncio.Future[Sequence[pulumi.Resource]]] = {}
+        self._held: dict[pulumi.Resource, _Key] = {}
+
+    # For the declarations
+
+    def __enter__(self) -> Stages:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        """Fail the remaining stages after an error. The SDK would wait for them for ever."""
+        if error:
+            for gate in self._gates.values():
+                if not gate.done():
+                    gate.set_exception(error)
+
+    def hold(self, stage: Stage, name: str = "") -> pulumi.ResourceOptions:
+        """Return the options that add a resource to this stage."""
+        if pulumi.runtime.is_dry_run():
+            return pulumi.ResourceOptions()
+
+        def note(args: Declaration) -> None:
+            self._held[args.resource] = (stage, name)
+
+        gate = self._gates.setdefault((stage, name), self._loop.create_future())
+        waiting = pulumi.ResourceOptions(depends_on=pulumi.Output.from_input(gate))
+        return amend_subtree(note).merge(waiting)
+
+    def start(self, steps: Callable[[], None]) -> None:
+        """Call `steps` in a thread, except in a preview. It must apply every stage, or raise."""
+
+        async def run() -> None:
+            with self:
+                # The SDK keeps its connection to the engine in context variables.
+                await asyncio.wrap_future(threads.start(partial(copy_context().run, steps)))
+                self.require_all_applied()
+
+        if not pulumi.runtime.is_dry_run():
+            pulumi.Output.from_input(run())  # The program ends once every output is resolved.
+
+    # For the steps
+
+    @property
+    def first_held(self) -> pulumi.Resource | None:
+        """The first resource that is held back. A step may wait for any earlier one."""
+        return next(iter(self._held), None)
+
+    def names(self, stage: Stage) -> list[str]:
+        """Return the names under which this stage holds resources back, in order."""
+        return [name for kind, name in self._held.values() if kind is stage]
+
+    def apply(self, stage: Stage, name: str = "") -> list[pulumi.Resource]:
+        """Let Pulumi apply the stage's resources, and return them without waiting.
+
+        Raises OpsError if an earlier stage was not applied.
+        """
+        resources = [resource for resource, key in self._held.items() if key == (stage, name)]
+        for resource in resources:
+            if resource is not self.first_held:
+                raise self._not_applied()
+            del self._held[resource]
+        if gate := self._gates.pop((stage, name), None):
+            self._loop.call_soon_threadsafe(gate.set_result, [])
+        return resources
+
+    def apply_all(self) -> None:
+        for stage, name in list(self._held.values()):
+            self.apply(stage, name)
+
+    def require_all_applied(self) -> None:
+        if self._held:
+            raise self._not_applied()
+
+    def _not_applied(self) -> OpsError:
+        stage, name = next(iter(self._held.values()))
+        return OpsError(
+            f"the deploy has no step that applies {stage} {name}".strip(),
+            "apply the stages in the order of their declaration, in honeydue/release/run/deploy.py",
+        )
+
+    def wait(
+        self, call: Coroutine[Any, Any, Result], check: Callable[[], None] = lambda: None
+    ) -> Result:
+        """Run a coroutine in Pulumi's event loop, and return its result.
+
+        `check` is called regularly, and can raise an exception to end the wait.
+        """
+        result = asyncio.run_coroutine_threadsafe(call, self._loop)
+        while not futures.wait([result], CHECK_SECONDS).done:
+            if self._loop.is_closed():  # Pulumi has ended the program, but `ops` is still running.
+                raise futures.CancelledError
+            check()
+        return result.result()
