@@ -97,7 +97,7 @@ class Stages:
                 self.require_all_applied()
 
         if not pulumi.runtime.is_dry_run():
-            pulumi.Output.from_input(run())  # The program ends once every output is resolved.
+            pulumi.Output.all(run())  # The program ends once every output is resolved.
 
     # For the steps
 
