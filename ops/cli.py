@@ -24,7 +24,7 @@ COMMANDS: Final = {
     "releases": "List the release history.",
     "restart": "Restart a service, and wait for its new pods.",
     "run": "Run a one-off command with a service's image and secrets.",
-    "database": "Open psql, or list, create, verify and restore database backups.",
+    "database": "Open psql, manage the backups, or switch to a restored database.",
     "nodes": "List, upgrade, restart or replace nodes, one at a time.",
     "repair": "Revert manual changes, and restore the release that should run.",
     "rebuild": "Restore the stack after losing servers, keys or the Pulumi state.",

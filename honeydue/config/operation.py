@@ -24,7 +24,10 @@ class Deploy(BaseModel):
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
-    action: Literal["deploy", "rebuild"] = "deploy"
+    action: Literal["deploy", "rebuild", "switch"] = "deploy"
+    """`switch` is the deploy of `ops database switch`, which has stopped every service."""
+    code_of: int | None = None
+    """In a switch: the revision whose code the operator has chosen, if the history has it."""
     no_backup: bool = False
     no_migration: bool = False
     no_verify: bool = False

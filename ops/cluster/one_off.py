@@ -66,7 +66,7 @@ def run_once(
     is_piped = not sys.stdin.isatty() and not os.path.samestat(os.fstat(0), os.stat(os.devnull))
     if has_input := is_terminal or is_piped:
         require("kubectl")
-    name = f"{service}-run-{secrets.token_hex(3)}"
+    name = _pod_name(service)
     (container,) = spec.containers
     container.stdin = has_input
     container.stdinOnce = has_input
@@ -86,6 +86,26 @@ def run_once(
     finally:
         with hiding_waits():
             run.delete()
+
+
+def capture(
+    cluster: Kubernetes, service: str, spec: PodSpec, variables: Mapping[str, str]
+) -> tuple[int, str]:
+    """Like `run_once`, for a brief command without input. Return its exit code and its output."""
+    name = _pod_name(service)
+    spec.restartPolicy = "Never"
+    run = OneOff(cluster, name, spec.containers[0].name)
+    try:
+        run.create({NAME: service + RUN}, spec, variables)
+        run.wait_for_its_start()
+        output = run.read_output()
+        return run.exit_code(), output
+    finally:
+        run.delete()
+
+
+def _pod_name(service: str) -> str:
+    return f"{service}-run-{secrets.token_hex(3)}"
 
 
 def verbatim(arguments: Iterable[str]) -> list[str]:
@@ -150,6 +170,11 @@ class OneOff:
                         raise OpsError(what, suggest.ops("status"))
                     self._note_once(f"{what}\nPress Ctrl-C to cancel.")
             time.sleep(_POLL_SECONDS)
+
+    def read_output(self) -> str:
+        while not main_state(self._pod()).terminated:
+            time.sleep(_POLL_SECONDS)
+        return b"".join(line.text for line in self._log.read()).decode(errors="replace")
 
     def copy_output(self, *, with_input: bool) -> None:
         with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""`ops database`: opens psql and manages database backups.
+"""`ops database`: opens psql, manages database backups, and switches to a restored database.
 
 Backups are listed locally with restic. Jobs in the cluster create and restore them
 (honeydue/application/database_jobs.py), so user data never reaches this machine. A Job keeps
@@ -7,29 +7,25 @@ running if the command is killed, and rerunning the command waits for that Job.
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Mapping
-from typing import Annotated, cast
+from typing import Annotated
 
 import typer
-from lightkube.models.core_v1 import PodSpec
-from pydantic.alias_generators import to_camel
 
 from honeydue import suggest
 from honeydue.application import database_runs
-from honeydue.application.database_jobs import USER, libpq_variables
+from honeydue.application.database_jobs import libpq_variables
 from honeydue.config.changes import DIRECT_HOST
-from honeydue.config.models.database import PARTS
-from honeydue.config.models.redis import AFTER_A_DATABASE_SWITCH
-from honeydue.config.models.services import has_redis
-from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
-from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
+from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.durations import ago
-from honeydue.release.planning.next_steps import ways_to_switch
-from ops.cluster.one_off import run_once, verbatim
-from ops.options import StackOption, Yes
+from honeydue.release.history.switch import Switch
+from ops.cluster.one_off import run_once
+from ops.database.evidence import show_how_to_switch
+from ops.database.psql import psql_pod, require_a_database
+from ops.database.switch import run_switch
+from ops.options import AllowDanger, BreakLock, DryRun, StackOption, Yes
 from ops.pulumi.stack import Stack
+from ops.release.apply import Outcome
 from ops.runner import Commands
 from ops.terminal import Clock, confirmed, table
 from ops.vendors.backups import BACKUP, snapshots
@@ -64,32 +60,8 @@ def psql(
     Exits with psql's exit code.
     """
     settings = stack.settings.checked()
-    if missing := [part for part in PARTS if part not in settings.connection]:
-        what = f"the database is not configured: {stack.settings.database_path(missing[0])}"
-        raise OpsError(f"{what} is missing", "docs/book/06-services.md#the-database")
-    script = 'cd && printf %s "$CA" > ca.pem && exec psql "$@"'
-    container = {
-        "name": "psql",
-        "image": DATABASE_IMAGES["postgres"],
-        "command": verbatim(["sh", "-c", script, "sh", *(options or ())]),
-        "env": [{"name": "HOME", "value": "/tmp"}],
-        "resources": {"limits": {"memory": "256Mi"}},
-        "securityContext": _as_json(container_security()),
-        "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
-    }
-    spec = {
-        "automountServiceAccountToken": False,
-        "priorityClassName": SERVING,
-        "securityContext": _as_json(pod_security(user=USER, group=USER)),
-        "containers": [container],
-        "volumes": [{"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}}],
-    }
-    pod = cast("PodSpec", PodSpec.from_dict(spec))
-    return run_once(stack.connect(), DATABASE, pod, libpq_variables(settings))
-
-
-def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
-    return {to_camel(name): value for name, value in fields.items()}
+    require_a_database(stack, settings)
+    return run_once(stack.connect(), DATABASE, psql_pod(options or ()), libpq_variables(settings))
 
 
 @app.add
@@ -147,31 +119,44 @@ def restore(
         server = f"{server}:{stack.settings.checked().direct_connection['port']}"
     forced = "yes" if force else ""
     print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE=forced))
-    _show_how_to_switch(stack, chosen.id, server, name)
+    direct_host = server if stack.settings.get(DIRECT_HOST) else ""
+    wanted = Switch(name=name, code="REVISION", host=server, direct_host=direct_host)
+    show_how_to_switch(stack.history(), chosen, wanted)
     return True
 
 
-def _show_how_to_switch(stack: Stack, backup: str, server: str, name: str) -> None:
-    """Print the commands that switch all services to the restored database."""
-    host, _, port = server.partition(":")
-    steps = [
-        f"config set --path {stack.settings.database_path(part)} {shlex.quote(new)}"
-        for part, new in (("host", host), ("port", port), ("name", name))
-        if new
-    ]
-    if server and stack.settings.get(DIRECT_HOST):
-        steps.append(f"config set --path {DIRECT_HOST} {shlex.quote(server)}")
-        print(
-            "\nIf the new server has a connection pooler, use the pooler's host and port "
-            "in the first two commands below."
-        )
-    print("\nNothing uses the restored database yet. To switch to it:")
-    for arguments in steps:
-        print(f"  {suggest.pulumi(arguments)}")
-    for step in ways_to_switch(stack.history(), stack.settings.written(), backup):
-        print(f"{step.purpose}:\n  {step.command}")
-    if has_redis(stack.settings.services):
-        print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
+@app.add
+def switch(
+    stack: StackOption,
+    name: Annotated[str, typer.Argument(help="The name of the database to use.")],
+    code: Annotated[str, typer.Argument(help="The revision or commit whose code will run on it.")],
+    *,
+    host: Annotated[
+        str,
+        typer.Option(metavar="HOST:PORT", help="For another server: the application's address."),
+    ] = "",
+    direct_host: Annotated[
+        str,
+        typer.Option(metavar="HOST:PORT", help="For another server: its address without a pooler."),
+    ] = "",
+    keep_redis: Annotated[
+        bool, typer.Option("--keep-redis", help="Keep the sessions, caches and tasks in Redis.")
+    ] = False,
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    allow_danger: AllowDanger = False,
+    break_lock: BreakLock = False,
+) -> Outcome:
+    """Stop every service, empty Redis, and start the chosen code on another database."""
+    wanted = Switch(
+        name=name,
+        code=code,
+        host=host,
+        direct_host=direct_host,
+        keep_redis=keep_redis,
+        allow_danger=allow_danger,
+    )
+    return run_switch(stack, wanted, dry_run=dry_run, yes=yes, break_lock=break_lock)
 
 
 def run(stack: Stack, action: str, **variables: str) -> str:

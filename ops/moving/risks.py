@@ -27,6 +27,8 @@ def missed_changes(history: History) -> Iterator[str]:
     first = next((run for run in history.revisions if run.release and run.has_succeeded), None)
     if not first:
         return
+    for database in sorted({run.database for run in history.live} - {first.database}):
+        yield f"The old cluster uses the database {first.database}, but this one uses {database}."
     for revision in later_schema_changes(history, first.number, first.database):
         migrated = "has migrated" if revision.migrations else "may have migrated"
         yield f"The old cluster runs the old code, but {revision} {migrated} the database."

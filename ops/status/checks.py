@@ -42,7 +42,7 @@ from honeydue.release.planning.dangers import missed_changes
 from honeydue.release.run.replacement import refuse_a_taint
 from ops.cluster import old_cluster, survey
 from ops.pulumi.backend import Update
-from ops.status import alerts, schedules, usage
+from ops.status import alerts, databases, schedules, usage
 from ops.status.snapshot import Snapshot, Source
 from ops.vendors import backups, firewall, images
 
@@ -489,6 +489,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "nodes": _cordoned_nodes,
     "DNS": _records,
     "objects": _drift,
+    "databases": lambda snapshot, _: databases.check(snapshot),
     "`ops run` pods": _one_off_pods,
     "pods": _pods,
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.services, snapshot.objects, cluster),

@@ -24,6 +24,7 @@ from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.errors import OpsError
 from honeydue.release.drift import detection
+from honeydue.release.history import switch
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
 from honeydue.release.verification import smoke_test
@@ -120,7 +121,8 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     snapshot.objects = _read_objects(cluster)
     own = list(filter(in_app_namespace, snapshot.objects.deployments))
     history = snapshot.history.with_newest_in_cluster(rollout.newest_revision(own))
-    snapshot.history = history.with_live(rollout.live_revisions(own))
+    history = history.with_live(rollout.live_revisions(own))
+    snapshot.history = history.with_switch(switch.read(cluster))
     snapshot.operation = current(cluster)
     try:
         snapshot.maintenance = unfinished(cluster)

@@ -313,7 +313,11 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     assert server.query("SELECT to_regclass('people')") == "", "the live database is unchanged"
 
     operator.edit("honeydue:protect", lambda _: False)  # for the last step
-    paste(operator, r"(?m)^  ((?:pulumi|ops|kubectl) .*)", advice)
+    redis = ("kubectl", "-n", "honeydue", "exec", "deploy/redis", "--", "redis-cli")
+    operator.must(*redis, "SET", "session", "of user 1001")
+    paste(operator, r"(?m)^  (ops database switch restored \d.*)", advice)
+    assert "1001" not in operator.must(*redis, "GET", "session")
+    assert_fully_serving(operator, user)
     assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"
     login = objects(operator, "secrets")["database-login"]["data"]
     assert base64.b64decode(login["PGHOST"]) == b"pg2.honeydue.test"

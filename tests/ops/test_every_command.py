@@ -20,6 +20,7 @@ from ops import cli
 from tests.support.fake_production import DECLINED, HOST, LOCKED, NODES, RECORD, FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource, urn
+from tests.support.fake_switch import GOOD, Damaged
 from tests.support.fake_workloads import (
     Jobs,
     OneOffPods,
@@ -131,6 +132,14 @@ def lists_the_backups(prod: FakeProduction) -> Iterator[None]:
     assert re.findall(r"(?m)^(\w+) .* ago", prod.output) == ["new", "old"]
 
 
+@contextmanager
+def switches(prod: FakeProduction) -> Iterator[None]:
+    damaged = Damaged(prod)
+    yield
+    assert damaged.program.running("database.name") == "restored"
+    assert damaged.events[-1] == "back up restored"
+
+
 Scenario = Callable[[FakeProduction], AbstractContextManager[None]]
 
 
@@ -216,6 +225,7 @@ EXAMPLES: Final = {
         "latest copy",
         runs_the_job("restore", SNAPSHOT="new", INTO="copy", SERVER="", FORCE=""),
     ),
+    "database switch": Example(f"restored {GOOD}", switches),
     "nodes list": Example("", lists_the_nodes),
     "nodes upgrade": Example(CARRIED.version, upgrades_the_outdated_node),
     "nodes restart": Example("honeydue-2", reboots_one_node),
@@ -237,6 +247,9 @@ OWN_OPTIONS: Final = {
         "rollback": "--code-only --no-verify --allow-danger",
     },
     "commands/test_database.py": {"database restore": "--server --force"},
+    "database/test_switch.py": {
+        "database switch": "--host --direct-host --keep-redis --allow-danger"
+    },
     "commands/test_repair.py": {"repair": "--allow-danger"},
     "commands/test_rebuild.py": {
         "rebuild": "--new-keys --from-file --build --server-type --location --allow-danger"
@@ -259,6 +272,7 @@ def skipped(prod: FakeProduction) -> set[str]:
         for update in prod.pulumi.updates
         for field, value in update.operation.model_dump().items()
         if field.startswith("no_") and value
+        if (update.operation.action, field) != ("switch", "no_backup")  # It takes one afterwards.
     }
 
 

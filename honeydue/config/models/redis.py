@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 from honeydue.config.models.base import Section, text
 
@@ -24,13 +24,3 @@ class RedisSettings(Section):
     @property
     def mebibytes(self) -> int:
         return int(self.memory[:-2]) * (1024 if self.memory.endswith("Gi") else 1)
-
-
-AFTER_A_DATABASE_SWITCH: Final = (
-    "When you switch to a database restored from a backup, flush Redis right after the switch.",
-    "Such a database reuses the IDs of rows created after the backup. Redis still holds those IDs,",
-    "so a session or a queued task could point to the wrong user.",
-    "Flushing deletes all sessions, caches, and queued and scheduled tasks:",
-    "  kubectl -n honeydue exec deploy/redis -- redis-cli FLUSHALL",
-)
-"""The warning that is printed when a release switches to another database."""

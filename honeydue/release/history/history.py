@@ -24,6 +24,7 @@ from honeydue.errors import Cause
 from honeydue.health.requests import Counts
 from honeydue.health.urls import LOGIN_HEADER
 from honeydue.release.history.release import Release, Stored
+from honeydue.release.history.switch import Progress
 
 KEPT: Final = 30
 """The number of distinct successful releases whose settings and images are kept."""
@@ -32,7 +33,14 @@ CI: Final = "CI"
 """The `directory` of every run by a CI runner."""
 
 Action = Literal[
-    "deploy", "rollback", "auto-rollback", "rebuild", "repair", "infrastructure", "targeted"
+    "deploy",
+    "rollback",
+    "auto-rollback",
+    "rebuild",
+    "repair",
+    "switch",
+    "infrastructure",
+    "targeted",
 ]
 Status = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
 Phase = Literal["infrastructure", "backup", "migration", "rollout", "verification"]
@@ -70,10 +78,14 @@ class Revision(Stored):
     rollback_to: int | None = None
     """The revision whose release a rollback, repair or rebuild restores."""
     code_only: bool = False
+    code_of: int | None = None
+    """The revision whose code a database switch runs. None if the history did not have it."""
     reverted: tuple[str, ...] = ()
     failing_before: tuple[str, ...] = ()
     on_stale_state: bool = False
     # The results, which are added during the Pulumi run.
+    ended: str = ""
+    """When the run recorded its result. Versions before 3.4 did not store this."""
     backup: str = ""
     migrations: tuple[str, ...] = ()
     baseline: dict[str, Counts] = Field(default_factory=dict)
@@ -98,6 +110,11 @@ class Revision(Stored):
         """True if this run got far enough to migrate the database or to change a service."""
         return self.phase not in ("infrastructure", "backup")
 
+    @property
+    def code(self) -> set[str]:
+        """The commits and the third-party images."""
+        return {*self.commits.values(), *(image for image in self.images.values() if "@" in image)}
+
     def __str__(self) -> str:
         if self.commit:
             return f"revision {self.number} ({self.commit})"
@@ -118,7 +135,7 @@ class Origin(NamedTuple):
 
 
 def timestamp() -> str:
-    """Return the `time` of a revision that starts now (ISO 8601, UTC)."""
+    """Return the current time, as a revision stores it (ISO 8601, UTC)."""
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 
@@ -141,6 +158,8 @@ class History(Stored):
     """
     newest_in_cluster: int = 0
     """The highest revision number on a Deployment. It is not stored, and 0 until it was read."""
+    unfinished_switch: Progress | None = None
+    """The cluster's record of an `ops database switch`. It is not stored here either."""
 
     def revision(self, number: int) -> Revision:
         return next(revision for revision in reversed(self.revisions) if revision.number == number)
@@ -271,23 +290,42 @@ class History(Stored):
         return str(self.infrastructure.get(LOGIN_HEADER) or "")
 
     @property
-    def rolled_back_commits(self) -> set[str]:
-        """The Git commits that the operator has rolled back from, and has not redeployed since.
+    def abandoned(self) -> dict[str, Revision]:
+        """The code that the operator has left and not redeployed, with the run that left it.
 
-        A rollback counts even if it did not finish.
+        That run is a rollback or a database switch. It counts even if it did not finish.
         """
-        rolled_back: set[str] = set()
+        abandoned: dict[str, Revision] = {}
         recent: set[str] = set()
         for revision in self.revisions:
-            own = set(revision.commits.values())
             if revision.release and revision.action == "rollback":
-                rolled_back |= recent - own
+                abandoned |= dict.fromkeys(recent - revision.code, revision)
+            if revision.action == "switch":
+                abandoned |= dict.fromkeys(self._newer_code(revision), revision)
             if revision.release and revision.has_succeeded:
-                rolled_back -= own
+                abandoned = {
+                    code: by for code, by in abandoned.items() if code not in revision.code
+                }
                 recent.clear()
             if revision.cause != "platform":  # Otherwise nothing speaks against its commits.
-                recent |= own
-        return rolled_back
+                recent.update(revision.commits.values())
+        return abandoned
+
+    def has_abandoned(self, code: Iterable[str]) -> bool:
+        return not self.abandoned.keys().isdisjoint(code)
+
+    def _newer_code(self, switch: Revision) -> set[str]:
+        """Return the code that was first deployed after the code that this switch has chosen.
+
+        If the history did not have the chosen commit, any of its code may be newer.
+        """
+        first: dict[str, int] = {}
+        for revision in self.revisions:
+            if revision.number < switch.number:
+                first = dict.fromkeys(revision.code, revision.number) | first
+        chosen = self.revision(switch.code_of).code if switch.code_of else ()
+        since = max((first[code] for code in chosen), default=0)
+        return {code for code, number in first.items() if number > since} - switch.code
 
     def release_of(self, revision: Revision) -> Release:
         """Return the settings and images that a revision deployed. They must still be stored."""
@@ -357,6 +395,9 @@ class History(Stored):
     def with_newest_in_cluster(self, number: int) -> History:
         return self.model_copy(update={"newest_in_cluster": number})
 
+    def with_switch(self, progress: Progress | None) -> History:
+        return self.model_copy(update={"unfinished_switch": progress})
+
     def with_live(self, numbers: Collection[int]) -> History:
         """Return a copy of the history with `went_live` set on these unfinished deploys.
 
@@ -380,7 +421,8 @@ class History(Stored):
             if old.status == "deployed" and (new.release or not old.release):
                 is_other = old.release not in (None, new.release)
                 is_left = is_other and new.rollback_to not in (None, old.number)
-                status = "rolled-back" if is_left else "superseded"
+                is_abandoned = new.action == "switch" and old.code & self._newer_code(new)
+                status = "rolled-back" if is_left or is_abandoned else "superseded"
                 history = history._updated([old.number], status=status)
         return history._without_old_releases()
 

@@ -32,6 +32,7 @@ class DangerKind(Enum):
     LOST_MANUAL_CHANGE = auto()
     TARGETED_CHANGE = auto()
     UNFINISHED_REBUILD = auto()
+    UNFINISHED_SWITCH = auto()
     RESUMED_SERVICE = auto()
     EARLIER_SECRET = auto()
     OTHER_DATABASE = auto()
@@ -57,7 +58,7 @@ def dangers(plan: Plan) -> list[Danger]:
     history = plan.history
     if not history.deployed_release:
         return []
-    found = [*_stale_state(plan), *_stale_file(plan)]
+    found = [*_unfinished_switch(plan), *_stale_state(plan), *_stale_file(plan)]
     found += [*_unwanted_commits(plan), *_manual_changes(plan)]
     found += _applied_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
@@ -65,7 +66,8 @@ def dangers(plan: Plan) -> list[Danger]:
     for revision in compared:
         live = history.release_of(revision)
         found += _returning_secrets(plan, revision, changes.ENCRYPTED)
-        found += _database_changes(live, plan.release)
+        if not plan.is_switch:  # That is its purpose, and it has logged in at both addresses.
+            found += _database_changes(live, plan.release)
         found += _lost_protections(live, plan.release)
         for host in sorted(live.hosts - plan.release.hosts):
             found.append(Danger(DangerKind.REMOVED_HOST, f"host {host} will be removed"))
@@ -75,6 +77,17 @@ def dangers(plan: Plan) -> list[Danger]:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
         found += _failed_updates(plan)
     return list(dict.fromkeys(found))
+
+
+def _unfinished_switch(plan: Plan) -> Iterator[Danger]:
+    progress = plan.history.unfinished_switch
+    if progress and not plan.is_switch:
+        yield Danger(
+            DangerKind.UNFINISHED_SWITCH,
+            f"the unfinished database switch will be abandoned, and the services will start on "
+            f"{plan.release.database}",
+            Step("to finish the switch", progress.switch.command),
+        )
 
 
 def _failed_updates(plan: Plan) -> Iterator[Danger]:
@@ -180,16 +193,24 @@ def _new_backup_password(plan: Plan) -> Iterator[Danger]:
 
 
 def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
-    """Yield the commits that the operator has rolled back, or that would undo a later deploy."""
-    rolled_back = plan.history.rolled_back_commits
-    intended = plan.history.intended_release
+    """Yield the code that the operator has abandoned, or that would undo a later deploy."""
+    history, release = plan.history, plan.release
+    intended, abandoned = history.intended_release, history.abandoned
     assert intended
+    if plan.is_switch and (release.database, release.images) == (
+        intended.database,
+        intended.images,
+    ):
+        return  # It undoes an unfinished switch.
     alternative = None
-    if not plan.target and rolled_back.isdisjoint(intended.commits.values()):
+    if not (plan.target or plan.is_switch or history.has_abandoned(intended.commits.values())):
         alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
-    for name, commit in plan.release.commits.items():
-        if commit in rolled_back:
-            text = f"commit {commit} was rolled back, and will be deployed again"
+    for name, commit in (release.images | release.commits).items():
+        if commit in abandoned:
+            noun = "commit" if name in release.commits else "image"
+            text = f"{noun} {commit} was rolled back, and will be deployed again"
+            if (by := abandoned[commit]).action == "switch" and by.database == release.database:
+                text += ". It will migrate the restored data"
             yield Danger(DangerKind.ROLLED_BACK_COMMIT, text, alternative)
         elif commit in plan.older_commits:
             running = intended.commits[name]

@@ -31,6 +31,7 @@ from honeydue.errors import OpsError
 from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.history.history import History, Origin, Revision
 from honeydue.release.history.release import Release
+from honeydue.release.history.switch import Progress, Switch
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import (
@@ -99,10 +100,13 @@ def render_tracks(tracks: Sequence[Track], after: str = "") -> str:
 
 
 def unfinished_revisions(situation: Situation) -> Iterator[Finding]:
-    """Report a stale history, and the last rebuild and other run if they did not finish."""
+    """Report a stale history, and the last switch, rebuild and other run if unfinished."""
     history = situation.history
     if situation.is_busy:
         return
+    if history.unfinished_switch:
+        cause = "it has failed or was interrupted, so services may still be stopped"
+        yield Finding("the database switch", "unfinished", "", cause, "", kind=Kind.UNFINISHED)
     if history.is_stale:
         cause = f"it is missing a deploy after {history.deployed}, so it is probably an older copy"
         yield Finding("Pulumi's state", "stale", "", cause, "", unknown=True, kind=Kind.UNFINISHED)
@@ -193,6 +197,8 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
     if situation.is_busy:
         wait = "wait for the running command; if it was killed, rerun it with --break-lock"
         return Advice([Step(wait)])
+    if progress := situation.history.unfinished_switch:
+        return _during_a_switch(situation.history, progress, finding)
     if situation.history.is_stale and finding.kind is not Kind.POD:
         return _on_a_stale_state(situation)
     if finding.kind in (Kind.POD, Kind.RELEASE):
@@ -202,6 +208,32 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         otherwise = Step("if that changes nothing, look at Traefik", suggest.ops("logs traefik"))
         return replace(advice, steps=[*advice.steps, otherwise])
     return advice
+
+
+def _during_a_switch(history: History, progress: Progress, finding: Finding) -> Advice:
+    """Only another switch keeps the services from using two databases."""
+    steps, deployed = [], history.deployed
+    if finding.kind is Kind.POD and finding.fix and finding.change is None:
+        steps.append(Step(f"to fix {finding.about}", finding.fix))
+    has_failed = any(run.number >= progress.revision for run in history.failures.values())
+    if has_failed:
+        steps.append(Step("if you have corrected the cause", progress.switch.command))
+        other = progress.switch.model_copy(update={"code": "REVISION"})
+        steps.append(Step("to run other code, which may migrate the data", other.command))
+    else:
+        steps.append(Step("to resume the switch", progress.switch.command))
+    if deployed and deployed.database != progress.database:
+        steps.append(Step("to return to the old database", _switch_back(history, progress).command))
+    return Advice(steps, is_decision=has_failed)
+
+
+def _switch_back(history: History, progress: Progress) -> Switch:
+    deployed = history.restorable[-1]
+    host, _, name = deployed.database.partition("/")
+    if progress.database.startswith(f"{host}/"):
+        return Switch(name=name, code=str(deployed.number))
+    direct_host = changes.value(history.config, changes.DIRECT_HOST) or ""
+    return Switch(name=name, code=str(deployed.number), host=host, direct_host=direct_host)
 
 
 def _on_a_stale_state(situation: Situation) -> Advice:
@@ -285,7 +317,7 @@ def _plan_of_the_file(situation: Situation, release: Release | None) -> Plan | N
 def _before_the_cause(situation: Situation, service: str) -> Revision | None:
     """Return the previous release if the deployed one is likely to have broken this service."""
     history = situation.history
-    if not history.deployed or history.deployed.action == "rollback":
+    if not history.deployed or history.deployed.action in ("rollback", "switch"):
         return None
     # A later revision of the same release has changed nothing that a rollback would undo.
     same = takewhile(
@@ -399,6 +431,8 @@ def safer_steps(
 ) -> list[Step]:
     """Return the ways to avoid some of the dangers `found` in `plan`, which `command` would run."""
     steps = [danger.alternative for danger in found if danger.alternative]
+    if plan.history.unfinished_switch:  # Every other deploy or restore is as dangerous.
+        return list(dict.fromkeys(steps))
     situation = replace(situation, drifts=plan.drifts)
     if plan.target:
         steps += _keeping_manual_changes(situation, plan)
@@ -434,6 +468,8 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
         if not history.release_of(live).is_like(plan.release):
             purpose = "to fix forward, correct the faulty setting in the stack file, then"
             yield Step(purpose, suggest.ops("deploy --settings-only"))
+        return
+    if history.has_abandoned(target.code):
         return
     operation = Restore(action="rollback", revision=target.number, settings_from=live.number)
     with suppress(OpsError):  # Those images and settings are incompatible.
@@ -475,7 +511,7 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     if failed.rerendered:
         yield reverting_the_update()
     yield Step("to fix the code, commit the fix, then", suggest.ops("deploy"))
-    if history.rolled_back_commits.isdisjoint(intended.commits.values()):
+    if not history.has_abandoned(intended.code):
         yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
     others = [intended]
     # If a failed deploy has broken the restored release, an even older one is no remedy.
@@ -549,25 +585,3 @@ def _backups(target: Revision, migrations: Sequence[Revision]) -> Iterator[Step]
             name = shlex.quote(f"{revision.database.partition('/')[2]}_before_{revision.number}")
             command = f"database restore {revision.backup} {name}"
         yield Step(purpose, suggest.ops(command))
-
-
-def ways_to_switch(history: History, file: Config, backup: str) -> Iterator[Step]:
-    """Yield the ways to deploy the switch to a database that was restored from this backup.
-
-    A backup that preceded a deploy has the schema of the release before it.
-    """
-    deploy = suggest.ops("deploy --settings-only --allow-danger")
-    taken_by = next(
-        (revision.number for revision in history.revisions if revision.backup == backup), 0
-    )
-    earlier = [revision for revision in history.restorable if revision.number < taken_by]
-    if earlier:
-        before = earlier[-1]
-        intended = history.intended_release
-        code = restore.code_to_set(file, history.release_of(before).settings)
-        if code or (intended and intended.images != before.images):
-            line = " && ".join([*restore.config_commands(code), suggest.pulumi("up")])
-            yield Step(f"Then deploy the code of {before}, which ran on that data", line)
-            yield Step("Or keep the running commits, and run their migrations on it", deploy)
-            return
-    yield Step("Then deploy", deploy)

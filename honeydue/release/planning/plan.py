@@ -47,13 +47,17 @@ class Plan:
         return self.operation.is_rollback
 
     @property
+    def is_switch(self) -> bool:
+        return self.operation.action == "switch"
+
+    @property
     def code_only(self) -> bool:
         return isinstance(self.operation, Restore) and bool(self.operation.settings_from)
 
     @cached_property
     def release(self) -> Release:
         known = {} if self.target else self.history.known_digests(self.settings)
-        # A restore pins its images in the settings, and a rebuild has verified or rebuilt them.
+        # A restore pins its images in the settings, and a rebuild or switch has verified them.
         if self.operation.action != "deploy":
             known |= self.settings.images
         return Release.of(self.settings, known | self.built)
@@ -76,6 +80,8 @@ class Plan:
 
         False if it changes only the infrastructure, or nothing.
         """
+        if self.is_switch or self.history.unfinished_switch:
+            return True
         return self.changes_the_release or bool(self.history.unfinished_deploys)
 
     @cached_property
@@ -221,6 +227,8 @@ class Plan:
     @property
     def canaries(self) -> list[str]:
         """The services whose rollouts will pause to test one new pod."""
+        if self.is_switch:  # There are no old pods to compare with.
+            return []
         # A canary would prolong the time in which users write to two databases.
         databases = {revision.database for revision in self.history.live}
         has_same_database = databases == {self.release.database}
@@ -315,6 +323,7 @@ class Plan:
             rerendered=tuple(self.rerendered),
             rollback_to=self.target.number if self.target else None,
             code_only=self.code_only,
+            code_of=self.operation.code_of if isinstance(self.operation, Deploy) else None,
             reverted=tuple(drift.name for drift in self.reverted_changes),
             on_stale_state=self.history.is_stale,
             failing_before=self.failing_before(failing_now),

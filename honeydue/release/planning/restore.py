@@ -66,12 +66,12 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
     before = history.source_of(revision).number
     if revision.code_only:
         before += 1
-    rejected, commits = {revision.release}, history.rolled_back_commits
+    rejected, abandoned = {revision.release}, history.abandoned
     found = []
     for target in reversed(history.restorable):
         if target.number < before and target.release not in rejected:
             rejected.add(target.release)
-            if target.status != "rolled-back" and commits.isdisjoint(target.commits.values()):
+            if target.status != "rolled-back" and target.code.isdisjoint(abandoned):
                 found.append(target)
     return found
 

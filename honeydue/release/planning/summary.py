@@ -8,12 +8,12 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
+from honeydue import suggest
 from honeydue.config import changes
 from honeydue.config.changes import RELEASE
 from honeydue.config.loading import messages
 from honeydue.config.loading.parsing import parse
-from honeydue.config.models import order, preset, services
-from honeydue.config.models.redis import AFTER_A_DATABASE_SWITCH
+from honeydue.config.models import order, preset
 from honeydue.config.models.settings import Settings
 from honeydue.release.history.history import Revision
 from honeydue.release.planning.plan import Plan
@@ -52,7 +52,12 @@ def summarize(plan: Plan) -> list[Line]:
         lines.append((Label.RELEASE, f"{plan.release.commit or 'new'} (the first deploy)"))
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
-    lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
+    lines += [
+        *describe_changes(plan.changes),
+        *_steps(plan),
+        *_verification(plan),
+        *_database(plan),
+    ]
     if target := plan.target or _returns_to(plan):
         lines += _restore(plan, target)
     if plan.reverts_drift:
@@ -179,12 +184,11 @@ def _drift(plan: Plan) -> Iterator[Line]:
             yield "cleanup", f"{drift.name} was left out of sync by an unfinished run"
 
 
-def _redis(plan: Plan) -> Iterator[Line]:
+def _database(plan: Plan) -> Iterator[Line]:
     others = {revision.database for revision in plan.history.live} - {"", plan.release.database}
-    if others and services.has_redis(plan.settings.services):
-        first, *rest = AFTER_A_DATABASE_SWITCH
-        yield "database", first
-        yield from (("", line) for line in rest)
+    if others and not plan.is_switch:
+        yield "database", "old and new pods will use both addresses at once, and Redis will be kept"
+        yield "", f"If the data differs, use this instead: {suggest.ops('database switch --help')}"
 
 
 def _returns_to(plan: Plan) -> Revision | None:

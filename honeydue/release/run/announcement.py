@@ -64,7 +64,7 @@ def preview_summary(plan: Plan, project: Path) -> list[Line]:
         if before.get(service.name, commit) != commit:
             lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
         head = checkout.head_after(commit)
-        if head and head not in plan.history.rolled_back_commits:
+        if head and not (plan.is_switch or plan.history.has_abandoned([head])):
             option = "--path " if service.repository else ""
             command = (
                 f"pulumi config set -s {suggest.full_name(plan.settings.stack)} "

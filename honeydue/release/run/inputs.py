@@ -95,7 +95,7 @@ def make_plan(inputs: Inputs, inspection: Inspection, project: Path) -> Plan:
 
 
 def _older_commits(plan: Plan, project: Path) -> list[str]:
-    intended = None if plan.target else plan.history.intended_release
+    intended = None if plan.target or plan.is_switch else plan.history.intended_release
     running = intended.commits if intended else {}
     pairs = {
         (commit, running[name]): plan.settings.services[name]

@@ -20,6 +20,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection, revert
+from honeydue.release.history import switch
 from honeydue.release.history.history import History
 
 
@@ -34,14 +35,16 @@ class Inspection:
     node_readiness: Mapping[str, bool] | None = None
     newest_revision: int = 0
     live_revisions: Collection[int] = ()
+    unfinished_switch: switch.Progress | None = None
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
     @staticmethod
     def of(cluster: Cluster, state: State, expected: detection.Expected) -> Inspection:
         """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
-        with ThreadPoolExecutor(1) as pool:
+        with ThreadPoolExecutor(2) as pool:
             nodes = pool.submit(cluster.all, Node)
+            progress = pool.submit(switch.read, cluster)
             workloads = revert.workloads(cluster)
         generations = revert.generations(workloads)
         deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
@@ -54,14 +57,15 @@ class Inspection:
         drifts = detection.compare(cluster, state.objects, expected)
         newest = rollout.newest_revision(deployments)
         live = rollout.live_revisions(deployments)
-        return Inspection(drifts, down, generations, readiness, newest, live)
+        return Inspection(drifts, down, generations, readiness, newest, live, progress.result())
 
     def applied_to(self, history: History) -> History:
         """Return the release history, with what only the cluster knows about its deploys.
 
         Kubernetes continues a rollout after `pulumi up` is interrupted, and the state may be stale.
         """
-        return history.with_newest_in_cluster(self.newest_revision).with_live(self.live_revisions)
+        history = history.with_newest_in_cluster(self.newest_revision)
+        return history.with_live(self.live_revisions).with_switch(self.unfinished_switch)
 
 
 def cluster_of(previous: State) -> Cluster | None:

@@ -40,7 +40,7 @@ from honeydue.local.waiting import Report, wait_until
 
 JOB_SECONDS: Final = 600
 """How long a deploy waits for an old pod to exit, in addition to the pod's grace period."""
-_OURS: Final[LabelSelector] = {
+OURS: Final[LabelSelector] = {
     "app.kubernetes.io/part-of": "honeydue",
     "app.kubernetes.io/managed-by": "pulumi",
 }
@@ -55,11 +55,11 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
     zero is a candidate. There are none if `service` already runs under its current name.
     """
     if service.schedule:
-        cron_jobs = cluster.all(CronJob, labels=_OURS)
+        cron_jobs = cluster.all(CronJob, labels=OURS)
         running = {name_of(job) for job in cron_jobs if not filled(job.spec).suspend}
         replaceable = running
     else:
-        deployments = cluster.all(Deployment, labels=_OURS)
+        deployments = cluster.all(Deployment, labels=OURS)
         running = {name_of(item) for item in deployments if filled(item.spec).replicas}
         replaceable = {name_of(item) for item in deployments if rollout.is_singleton(item)}
     if service.name in running or service.suspend:

@@ -105,6 +105,8 @@ class Recorder:
 
     async def _end(self) -> None:
         self._has_ended = True
+        if self._plan.has_revision:
+            self.history = self.history.with_results(ended=timestamp())
         self._store.archive(self.history)
         if self._plan.has_revision:
             await self._store.save("revision-finished", self.history)

@@ -24,6 +24,7 @@ from honeydue.config.models import middlewares
 from honeydue.config.models.services import REDIS, Service, has_redis
 from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError, PlatformError
+from honeydue.release.history import switch
 from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import without_smoke_test
@@ -66,7 +67,9 @@ def measure_urls(run: Run) -> Urls:
     old_hosts = run.hosts - run.new_hosts
     old_services = plan.deployed_services or settings.services
     old_checks = smoke_test.checks(old_services, old_hosts, settings.login_header)
-    if old_checks and plan.operation.action == "deploy":
+    if plan.is_switch:  # It has stopped every service.
+        results = []
+    elif old_checks and plan.operation.action == "deploy":
         results = smoke_test.run(old_checks, report, has_dead_nodes=run.has_dead_nodes)
     else:
         results = smoke_test.sample_twice(old_checks)
@@ -263,6 +266,8 @@ def prune(run: Run, cluster: Cluster, history: History, objects: ObjectNames) ->
     if plan.deploys:  # First, because the cleanup can fail.
         verified = history.revisions[-1].verification
         pulumi.log.info(f"Production runs {history.deployed}. {verified}.")
+    if history.unfinished_switch and not plan.is_switch:  # This run has replaced it.
+        switch.delete(cluster)
     _stop_removed_workloads(run, cluster, objects)
     if not plan.deploys:
         return

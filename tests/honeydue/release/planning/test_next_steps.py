@@ -14,7 +14,6 @@ from honeydue.release.planning.next_steps import (
     Situation,
     next_steps,
     render_tracks,
-    ways_to_switch,
 )
 from honeydue.release.planning.summary import summarize
 from tests.support.releases import FIRST, TIME, End, Production, after, edited, scaled
@@ -153,20 +152,6 @@ def test_a_fix_that_deploys_the_file_mentions_its_other_edits() -> None:
 )
 def test_an_unfinished_first_deploy_is_resumed(end: End, fix: str) -> None:
     assert commands(advice(Production().run(Production().plan(FIRST), end)))[0] == fix
-
-
-def test_the_switch_to_a_backup_before_a_deploy_offers_the_code_that_ran_on_it() -> None:
-    old, new = (
-        {"services.news": {"image": f"news@sha256:{n * 64}", "secrets": "all"}} for n in "12"
-    )
-    history, file = after(old, new).history, edited(FIRST, new)
-    before, running = ways_to_switch(history, file, "backup2")
-    assert before.command == (
-        f"pulumi config set --type string --path honeydue:services.news.image "
-        f"news@sha256:{'1' * 64} && pulumi up"
-    )
-    (nightly,) = ways_to_switch(history, file, "a-nightly-one")
-    assert running.command == nightly.command == "ops deploy --settings-only --allow-danger"
 
 
 def test_a_fix_for_redis_is_not_blamed_for_the_errors_that_it_ended() -> None:

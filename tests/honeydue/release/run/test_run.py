@@ -309,3 +309,28 @@ def test_a_deploy_of_an_earlier_template_still_starts_with_one_pod(
     rerun(monkeypatch, EVERYTHING, MIGRATES, state=second, cluster=cluster)
     assert CANARY in cluster.timeline
     assert ALL_AT_ONCE not in cluster.timeline
+
+
+@pytest.mark.gate
+def test_a_switch_must_pass_the_paths_that_failed_while_the_services_were_stopped(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    cluster.api.change("honeydue", replicas=0)
+    cluster.behaviours["api"] = "answers-500"
+    changes = (
+        EVERYTHING,
+        MIGRATES,
+        env("POSTGRES_DB", "new"),
+        with_service("api", smokeTest=[PATH]),
+    )
+    wanted = operation.Deploy(action="switch", code_of=1, no_backup=True)
+    with pytest.raises(OpsError, match="the smoke test failed"):
+        rerun(
+            monkeypatch,
+            *changes,
+            state=run(EVERYTHING, MIGRATES),
+            operation=wanted,
+            cluster=cluster,
+        )
+    assert cluster.timeline.index(MIGRATION) < cluster.timeline.index(SMOKE_TEST)
+    assert not {BACKUP, CANARY} & set(cluster.timeline)

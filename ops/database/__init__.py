@@ -1,0 +1,1 @@
+"""The steps of `ops database`. Start with switch.py."""

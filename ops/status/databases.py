@@ -1,0 +1,41 @@
+"""Reports the services that an unfinished deploy has left on different databases."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from honeydue.application.rollout import CHANGED_BY
+from honeydue.clients.kubernetes.objects import Object, annotation, filled, in_app_namespace, label
+from honeydue.config.models import preset
+from honeydue.config.models.services import ALL, Services
+from honeydue.diagnostics.diagnosis import Finding, Kind
+from ops.status.snapshot import Snapshot
+
+
+def check(snapshot: Snapshot) -> Iterator[Finding]:
+    """Different names are critical. Different hosts may be one server and its pooler."""
+    history, objects = snapshot.history, snapshot.objects
+    if snapshot.running_command or not history.deployed:
+        return
+    unfinished = {str(run.number): run.database for run in history.unfinished_deploys}
+    running: list[Object] = [item for item in objects.replica_sets if filled(item.spec).replicas]
+    running += [item for item in objects.cron_jobs if not filled(item.spec).suspend]
+    users: dict[str, set[str]] = defaultdict(set)
+    for item in running:
+        database = unfinished.get(annotation(item, CHANGED_BY), history.deployed.database)
+        if database and in_app_namespace(item) and _has_a_login(label(item), snapshot.services):
+            users[database].add(label(item))
+    if len(users) < 2:
+        return
+    cause = "; ".join(f"{', '.join(sorted(names))}: {where}" for where, names in users.items())
+    is_split = len({database.partition("/")[2] for database in users}) > 1
+    symptom = "on different databases" if is_split else "on different database hosts"
+    yield Finding("the services", symptom, "", cause, "", critical=is_split, kind=Kind.UNFINISHED)
+
+
+def _has_a_login(name: str, declared: Services) -> bool:
+    if not (service := declared.get(name)):
+        return False
+    has_password = service.secrets == ALL or preset.DATABASE["password"][1] in service.pod_secrets
+    return bool(service.database) or (preset.is_honeydue(declared) and has_password)

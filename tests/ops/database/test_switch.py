@@ -1,0 +1,211 @@
+"""Test `ops database switch`. The fake checks invariant 27 at each deploy."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
+from lightkube.resources.batch_v1 import CronJob, Job
+
+from honeydue.application.rollout import CHANGED_BY
+from honeydue.errors import OpsError
+from honeydue.kubernetes.manifests import labels
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_pulumi import secure
+from tests.support.fake_switch import GOOD, Damaged
+
+SWITCH = f"database switch restored {GOOD} --yes"
+
+
+class Killed(BaseException):
+    pass
+
+
+@pytest.fixture
+def damaged(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Damaged:
+    monkeypatch.chdir(prod.folder)
+    return Damaged(prod)
+
+
+def kill_at(prod: FakeProduction, damaged: Damaged, event: str, count: int = 1) -> None:
+    def kill(_: str) -> None:
+        if damaged.events.count(event) == count:
+            damaged.on_event = lambda _: None
+            raise Killed
+
+    damaged.on_event = kill
+    with pytest.raises(Killed):
+        prod.ops(SWITCH)
+
+
+def paste(prod: FakeProduction, text: str, after: str = "") -> int:
+    return prod.ops(re.findall(f"{after}ops (database switch .*)", text)[0] + " --yes")
+
+
+def running(prod: FakeProduction, damaged: Damaged) -> tuple[str, str]:
+    assert damaged.program.is_in_sync()
+    assert "configmaps/database-switch" not in prod.cluster.others
+    return damaged.program.running("database.name"), damaged.program.running()
+
+
+def test_the_steps_run_in_order_and_only_the_code_comes_from_the_revision(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.program.up({"secrets.KEY": secure("rotated-since"), "services.api.smokeTest": ["/new"]})
+    damaged.program.edit({"environment.PENDING": "yes"})
+
+    assert prod.ops("database switch restored aaaaaaa --yes") == 0
+
+    assert damaged.events == [
+        *("record", "scale", "exit", "exit", "flush", "record"),
+        *("deploy", "finish", "back up restored"),
+    ]
+    assert prod.cluster.clock < 30
+    assert running(prod, damaged) == ("restored", "aaaaaaa")
+    assert damaged.program.running("secrets.KEY") == "rotated-since"
+    assert damaged.program.running("environment.PENDING") == "yes"
+    assert damaged.program.running("services.api.smokeTest") is None
+    revision = damaged.program.history.revisions[-1]
+    assert (revision.backup, revision.migrations, revision.reverted) == ("", ("api",), ())
+    assert not damaged.cluster.stored(CronJob, "database-backup")["spec"].get("suspend")
+
+
+@pytest.mark.parametrize(
+    ("event", "count"),
+    [("record", 1), ("scale", 1), ("exit", 2), ("record", 2), ("deploy", 1), ("finish", 1)],
+)
+def test_after_a_kill_status_advises_the_rerun_and_nothing_else_is_safe(
+    prod: FakeProduction, damaged: Damaged, event: str, count: int
+) -> None:
+    kill_at(prod, damaged, event, count)
+    for command in ("deploy --settings-only --yes", "rollback 2 --yes", "run api -- fix"):
+        prod.refuses(command, f"ops database switch restored {GOOD}")
+    first = prod.findings()[0]
+    assert first["critical"]
+
+    assert paste(prod, first["fix"], after="^") == 0
+
+    assert running(prod, damaged) == ("restored", "aaaaaaa")
+    assert damaged.events.count("flush") == 1
+    assert damaged.events.count("deploy") == (2 if event == "deploy" else 1)
+
+
+def test_a_failed_deploy_is_not_rolled_back_and_offers_the_old_database(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.program.ends["aaaaaaa"] = "fails"
+    assert prod.ops(SWITCH) == 4
+    assert len(prod.pulumi.updates) == 1
+    assert prod.setting("honeydue:database.name") == "app"
+
+    assert paste(prod, prod.output, after="old database: ") == 0
+
+    assert running(prod, damaged) == ("app", "bbbbbbb")
+    assert damaged.events.count("flush") == 2
+    assert not damaged.program.history.abandoned
+
+
+def test_a_mistake_is_refused_before_any_service_stops(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.has_tables["db.vendor.net/empty"] = False
+    for arguments, cause in (
+        (f"typo {GOOD}", "does not exist"),
+        (f"empty {GOOD}", "has no tables"),
+        (f"app {GOOD}", "already in use"),
+        ("restored 9", "neither a commit nor a revision"),
+        ("restored ccccccc", "must be built"),
+        (f"restored {GOOD} --direct-host pg2.vendor.net", "needs both"),
+    ):
+        prod.refuses(f"database switch {arguments} --yes", cause)
+    prod.install_tool("kubectl", "echo LOADING")
+    prod.refuses(SWITCH, "LOADING")
+    damaged.program.edit({"database.password": secure("a-wrong-password")})
+    prod.refuses(SWITCH, "password authentication failed")
+    assert damaged.events == []
+
+
+def test_what_cannot_be_stopped_is_refused_with_its_remedy(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.cluster.add_pod("api-2", "api", "honeydue-3")
+    prod.crash("honeydue-3")
+    prod.refuses(SWITCH, "delete pod --force api-2")
+    damaged.cluster.add_pod("api-run-1", "api.run")
+    prod.refuses(SWITCH, "delete pod api-run-1")
+    damaged.cluster.add(Job, "migration", metadata={"labels": labels("api-pre-deploy")})
+    prod.refuses(SWITCH, "delete job migration")
+    assert damaged.events == []
+
+
+def test_another_server_needs_both_addresses_but_not_the_old_server(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.program.up({"database.directHost": "direct.vendor.net"})
+    damaged.has_tables = {"pg2.vendor.net/app": True}
+    command = f"database switch app {GOOD} --yes --keep-redis --host pool2.vendor.net:6432"
+    prod.refuses(command, "needs both")
+    command += " --direct-host pg2.vendor.net:5432"
+    prod.refuses(command, "the login to pool2.vendor.net:6432/app failed")
+    damaged.has_tables["pool2.vendor.net/app"] = True
+    damaged.backup_ends = "Failed"
+
+    assert prod.ops(command) == 0
+
+    assert running(prod, damaged) == ("app", "aaaaaaa")
+    assert damaged.program.history.revisions[-1].database == "pool2.vendor.net:6432/app"
+    assert prod.setting("honeydue:database.directHost") == "pg2.vendor.net:5432"
+    assert "flush" not in damaged.events
+    assert "fix: ops database backup" in prod.output
+
+
+def test_no_service_starts_until_the_operator_has_emptied_a_managed_redis(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.program.up({"services.api.calls": [], "secrets.REDIS_URL": secure("rediss://managed")})
+    damaged.cluster.discard(Deployment, "redis")
+    prod.pulumi.forget("kubernetes:apps")
+    prod.refuses(SWITCH, "--keep-redis")
+    assert prod.ops(SWITCH, typed=["n"]) == 4
+    assert damaged.events == ["record", "scale", "exit", "exit"]
+    assert prod.ops(SWITCH, typed=["y"]) == 0
+
+
+def test_every_later_commit_returns_only_as_a_danger(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.program.up({"release": "ccccccc"})
+    assert prod.ops(SWITCH) == 0
+    assert "Rolled back: bbbbbbb, ccccccc" in prod.output
+
+    for command in ("rollback", "rollback 3"):
+        prod.refuses(f"{command} --yes", "DANGER")
+        assert "--code-only" not in prod.output
+    for command in ("deploy bbbbbbb", "rollback 4 --code-only"):
+        prod.refuses(f"{command} --yes", "It will migrate the restored data")
+    prod.refuses("database switch app 4 --yes", "ccccccc was rolled back")
+    assert prod.ops("database switch app 4 --yes --allow-danger") == 0
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_critical"),
+    [({"database.name": "restored"}, True), ({"database.host": "pool.vendor.net"}, False)],
+)
+def test_status_reports_services_that_a_deploy_has_left_on_two_databases(
+    prod: FakeProduction, damaged: Damaged, edit: dict[str, str], is_critical: bool
+) -> None:
+    def reported() -> list[bool]:
+        return [found["critical"] for found in prod.findings() if "/app" in found["cause"]]
+
+    damaged.program.up({"services.cleanup": {"extends": "api", "schedule": "0 3 * * *"}})
+    damaged.program.ends["bbbbbbb"] = "is killed"
+    with pytest.raises(OpsError):
+        damaged.program.up(edit)
+    assert not damaged.program.history.abandoned
+    assert reported() == []
+    about = {"labels": labels("api"), "annotations": {CHANGED_BY: "5"}}
+    damaged.cluster.add(ReplicaSet, "api-new", metadata=about, spec={"replicas": 1})
+    assert reported() == [is_critical]
+    prod.hold_lock()
+    assert reported() == []
