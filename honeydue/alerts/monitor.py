@@ -211,7 +211,6 @@ class Monitor:
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]
             own = requests.served_by(own_pods, logged)
-            own = requests.with_long_polls(own, requests.long_polls(own))
             cause = f"in the last five minutes, {requests.describe(own)}"
             if requests.users_get_errors(own, now):
                 yield _service_problem(name, "users get errors", cause)

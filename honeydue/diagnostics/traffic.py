@@ -72,10 +72,7 @@ def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[
         name = backends.get(request.backend) or service_for(services, request.host, request.path)
         if name:
             grouped[name].append(request)
-    return {
-        name: requests.with_long_polls(own, requests.long_polls(own))
-        for name, own in grouped.items()
-    }
+    return grouped
 
 
 def percentile(logged: Sequence[Request], fraction: float) -> str:

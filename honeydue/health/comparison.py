@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import cached_property
 from typing import Final, Literal
 
 from honeydue.health.requests import (
@@ -18,9 +17,7 @@ from honeydue.health.requests import (
     Counts,
     Outcome,
     Request,
-    long_polls,
     users_get_errors,
-    with_long_polls,
     without_the_worst_client,
 )
 
@@ -81,17 +78,9 @@ def is_worse(new: Counts, old: Counts) -> bool:
 class Baseline:
     """A service's requests in the minutes before a release's first migration or new pod."""
 
-    logged: Sequence[Request] = ()
+    requests: Sequence[Request] = ()
     earlier: Counts | None = None
-    """The failures before an unfinished deploy that may have caused those in `logged`."""
-
-    @cached_property
-    def long_polls(self) -> set[str]:
-        return long_polls(self.logged)
-
-    @cached_property
-    def requests(self) -> list[Request]:
-        return with_long_polls(self.logged, self.long_polls)
+    """The failures before an unfinished deploy that may have caused those in `requests`."""
 
     @property
     def failures(self) -> Counts:

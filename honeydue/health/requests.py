@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Collection, Container, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 from ipaddress import IPv6Address, ip_network
@@ -23,7 +23,6 @@ from honeydue.health.urls import OWN_REQUEST
 SLOW_SECONDS: Final = 2
 GIVE_UP_SECONDS: Final = 4
 """A client that leaves after this long was waiting in vain. Many libraries give up after five."""
-LONG_POLL_SECONDS: Final = 10
 ENOUGH_REQUESTS: Final = 20
 """The minimum number of requests for which an absence of errors is meaningful."""
 _MIN_AFFECTED: Final = 5
@@ -61,7 +60,7 @@ class Request:
     path: str = ""  # without the query string; empty if Traefik does not log paths
     backend: str = ""  # Traefik's name of the Service; empty if the request reached none
     is_stream: bool = False
-    """True if it is long by design: a WebSocket, SSE, a long poll, an upload or a download."""
+    """True if it is long by design: a WebSocket, SSE, an upload or a download."""
     was_cancelled: bool = False
     status: int = 200
     client: str = ""  # an IPv4 address, or an IPv6 /64
@@ -198,36 +197,6 @@ def _may_lack_its_body(entry: Json) -> bool:
     if announced := entry.get("request_Content-Length"):
         return bool(announced != str(received))
     return bool(received) or entry.get("RequestMethod") in ("POST", "PUT", "PATCH")
-
-
-def long_polls(requests: Collection[Request]) -> set[str]:
-    """Return the endpoints of one service that appear to hold their requests on purpose.
-
-    A single log line cannot show that. An endpoint qualifies if a quarter of its requests succeed
-    after LONG_POLL_SECONDS or more, and at most half are cancelled. If most endpoints qualify, the
-    service is slow, and none does.
-    """
-    totals = Counter(request.endpoint for request in requests)
-    held = Counter(
-        request.endpoint
-        for request in requests
-        if request.has_succeeded and request.seconds >= LONG_POLL_SECONDS
-    )
-    cancelled = Counter(request.endpoint for request in requests if request.was_cancelled)
-    found = {name for name in held if 2 * cancelled[name] <= totals[name] <= 4 * held[name]}
-    return found if 2 * len(found) <= len(totals) else set()
-
-
-def with_long_polls(requests: Iterable[Request], endpoints: Container[str]) -> list[Request]:
-    """Classify these endpoints' requests as streams, which a client may cancel at any time."""
-    classified = []
-    for request in requests:
-        if request.endpoint not in endpoints:
-            classified.append(request)
-        elif not request.was_cancelled:
-            outcome = "ok" if request.has_succeeded else request.outcome
-            classified.append(replace(request, outcome=outcome, is_stream=True))
-    return classified
 
 
 def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request]:

@@ -23,7 +23,7 @@ from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.diagnostics import traffic
 from honeydue.errors import PlatformError, UnreachableError
 from honeydue.health.comparison import Baseline, Trial
-from honeydue.health.requests import Request, describe, long_polls, with_long_polls
+from honeydue.health.requests import Request, describe
 from honeydue.local.waiting import Report, no_report, wait_until
 from honeydue.release.verification import evidence, smoke_test
 from honeydue.release.verification.canary_probe import CanaryProbe, Failure
@@ -180,14 +180,12 @@ class _Sample:
             if log.is_readable:
                 self.was_read = True
             self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
-        old = traffic.served_by(self._old_pods, self._logged)
-        polls = self.trial.baseline.long_polls | long_polls(old)
         ready_old_pods = sum(is_true(pod, "Ready") for pod in self._old_pods)
         self.trial = replace(
             self.trial,
             seconds=now - self._began,
-            new=with_long_polls(traffic.served_by(self.new_pods, self._logged), polls),
-            old=with_long_polls(old, polls),
+            new=traffic.served_by(self.new_pods, self._logged),
+            old=traffic.served_by(self._old_pods, self._logged),
             share=1 / (ready_old_pods + 1),
         )
         return self.trial

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 from hypothesis import example, given, strategies
 
-from honeydue.diagnostics.traffic import percentile
+from honeydue.diagnostics.traffic import by_service
 from honeydue.health import requests
 from honeydue.health.requests import Request
-from tests.support import sampling
+from tests.support import sample, sampling
 
 
 def logged(status: int, path: str, seconds: float = 0.05, minute: int = 2) -> list[Request]:
@@ -19,30 +20,21 @@ def logged(status: int, path: str, seconds: float = 0.05, minute: int = 2) -> li
     return list(requests.read_access_log(f"not a request\n{json.dumps(entry | fields)}"))
 
 
-def classified(log: list[Request]) -> list[Request]:
-    return requests.with_long_polls(log, requests.long_polls(log))
-
-
 def test_a_pod_is_not_blamed_for_its_predecessor_and_no_query_is_kept() -> None:
     pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "pod"}}
     log = logged(500, "/old", minute=0) + logged(500, "/a?token=secret")
     assert [request.endpoint for request in requests.served_by([pod], log)] == ["GET /a"]
 
 
-def test_long_polls_raise_no_alert_and_do_not_distort_the_percentile() -> None:
-    log = classified((logged(200, "/") + logged(204, "/poll", 25) + logged(499, "/poll", 12)) * 10)
-    assert requests.describe(log) == "20 requests: 0 failed, 0 slow"
-    assert percentile(log, 0.95) == "50 ms"
-    assert requests.has_errors(classified(log + logged(500, "/poll") * 5))
-
-
-def test_a_hanging_or_crawling_service_is_not_taken_for_long_polls() -> None:
-    hanging = logged(499, "/a", 30) * 7 + logged(200, "/a", 25) * 3
-    crawling = [
-        request for path in ("/a", "/b") for request in logged(499, path, 9) + logged(200, path, 25)
-    ]
-    for log in (hanging, crawling * 5):
-        assert requests.has_errors(classified(log + logged(200, "/health") * 5))
+def test_a_scanner_does_not_hide_paths_that_are_slow_or_hang() -> None:
+    log = []
+    for path in "abc":
+        log += logged(200, f"/{path}", 12) * 6 + logged(499, f"/{path}", 15) * 4
+        log += logged(404, f"/{path}.php")
+    log = [replace(own, host="api.myhoneydue.com", client=str(n)) for n, own in enumerate(log)]
+    seen = by_service(log, sample.settings().services)["api"]
+    assert requests.describe(seen) == "33 requests: 12 failed, 18 slow, 3 refused"
+    assert requests.users_get_errors(seen)
 
 
 def test_a_page_that_hangs_after_a_retried_dial_has_failed() -> None:
