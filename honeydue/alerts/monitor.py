@@ -301,36 +301,40 @@ def check_url(
     logs_in: bool = False,
 ) -> Problem | None:
     """Request a public URL through Cloudflare, as a user would. See `urls.UrlCheck`."""
-    redirects = _Redirects(follows=not is_required)
-    opener = request.build_opener(redirects, request.HTTPCookieProcessor())
     login = os.environ.get("LOGIN_HEADER", "") if logs_in else ""
-    headers = _USER_AGENT | urls.request_headers(login)
-    get = request.Request(urls.uncached(url) if is_required else url, headers=headers)
+    check = urls.UrlCheck(service, url, expected, password, is_required, logs_in, login)
+    response = _request(check)
+    verdict = urls.judge(check, response)
+    if verdict.error and not response.last:
+        return Problem(url, "fails", verdict.error, suggest.ops("status"), urgent=True)
+    if verdict.error:
+        return _service_problem(service, "fails", verdict.error, about=url)
+    if verdict.unchecked in ("", health.BEHIND_ACCESS):  # No node may pass Cloudflare Access.
+        return None
+    fix = verdict.fix or suggest.ops("status")
+    return Problem(url, "not checked", verdict.unchecked, fix, hides=url)
+
+
+def _request(check: urls.UrlCheck) -> urls.Response:
+    redirects = _Redirects(follows=not check.is_required)
+    opener = request.build_opener(redirects, request.HTTPCookieProcessor())
+    url = urls.uncached(check.url) if check.is_required else check.url
+    get = request.Request(url, headers=_USER_AGENT | urls.request_headers(check.header))
     try:
         response = opener.open(get, timeout=TIMEOUT_SECONDS)
     except HTTPError as error:
         response = error
     except (OSError, HTTPException) as error:
-        if redirects.first in expected:  # The target of an intended redirect need not be ours.
-            return None
-        return Problem(
-            url, "fails", f"no response: {_reason(error)}", suggest.ops("status"), urgent=True
-        )
+        return urls.Response(first=redirects.first, last=0, error=f"no response: {_reason(error)}")
     with response:
-        status, host = response.status, urlsplit(redirects.target or url).hostname or ""
-        body = response.read(100_000).decode(errors="replace") if status in (403, 429) else ""
-    if blocked := health.blocked_by_cloudflare(host, status, response.headers, body):
-        if blocked == health.BEHIND_ACCESS:
-            return None
-        fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
-        return Problem(url, "not checked", blocked, fix, hides=url)
-    cache_status = response.headers.get("cf-cache-status", "")
-    reason = urls.inconclusive(status, cache_status, may_have_expired=logs_in)
-    if is_required and reason:
-        fix = urls.login_fix() if reason == urls.LOGIN_REJECTED else suggest.ops("status")
-        return Problem(url, "not checked", reason, fix, hides=url)
-    failure = health.url_failure(redirects.first or status, status, expected, password)
-    return _service_problem(service, "fails", failure, about=url) if failure else None
+        body = response.read(100_000) if response.status in (403, 429) else b""
+        return urls.Response(
+            first=redirects.first or response.status,
+            last=response.status,
+            host=urlsplit(redirects.target or url).hostname or "",
+            headers={name.lower(): value for name, value in response.headers.items()},
+            body=body.decode(errors="replace"),
+        )
 
 
 @dataclass

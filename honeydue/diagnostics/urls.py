@@ -11,52 +11,27 @@ import os
 import socket
 import ssl
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import httpx
 
-from honeydue import health
-from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
-from honeydue.health.urls import inconclusive, rejects_login, request_headers, uncached
+from honeydue.clients.https import HEADERS, trusted_cas
+from honeydue.health.urls import (
+    Response,
+    UrlCheck,
+    judge,
+    request_headers,
+    uncached,
+)
 from honeydue.local.waiting import waiting_for
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long DNS, Cloudflare and Traefik may lag behind a rollout."""
 _PAUSE: Final = 3.0
 RESPONSE_SECONDS: Final = 10
-
-
-@dataclass(frozen=True)
-class UrlCheck:
-    """A public URL of a service, to be checked with a GET request.
-
-    `expected` lists the statuses that its Traefik middlewares return on purpose, such as 401.
-    """
-
-    service_name: str
-    url: str
-    expected: Collection[int] = ()
-    needs_a_password: bool = False
-    is_required: bool = False
-    """True for a `smokeTest` path, which must itself return 2xx. Other URLs may redirect."""
-    logs_in: bool = False
-    header: str = field(default="", repr=False)
-    """The secret with which a required request logs in, as `Name: value`."""
-    login_must_work: bool = False
-    """True if a rejected login is the release's fault, because the header has just worked."""
-    interval: float = 0
-    """The seconds between requests that its `rateLimit` middleware allows."""
-    mark: str = "1"
-
-    def inconclusive(self, status: int, cache_status: str = "") -> str:
-        """Return why this response proves nothing, or ""."""
-        if not self.is_required:
-            return ""
-        may_have_expired = self.logs_in and not self.login_must_work
-        return inconclusive(status, cache_status, may_have_expired=may_have_expired)
 
 
 @dataclass(frozen=True)
@@ -75,6 +50,8 @@ class UrlResult:
     timed_out: bool = False
     is_required: bool = False
     rejects_login: bool = False
+    fix: str = ""
+    """How to get a `blocked` URL checked, if that is known."""
     cluster: str = ""
     """During a move, `ops status` sets the cluster that serves this URL: "old" or "new"."""
 
@@ -130,28 +107,29 @@ def _request(url_check: UrlCheck) -> UrlResult:
     except httpx.HTTPError as error:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
-        cause = _cause(error, is_redirected=bool(responses))
-        return replace(
-            result,
-            seconds=time.monotonic() - began,
-            error=cause,
-            connected=connected,
-            timed_out=isinstance(error, httpx.TimeoutException),
+        timed_out = isinstance(error, httpx.TimeoutException)
+        result = replace(result, connected=connected, timed_out=timed_out)
+        first = responses[0].status_code if responses else 0
+        seen = Response(first=first, last=0, error=_cause(error, is_redirected=bool(responses)))
+    else:
+        seen = Response(
+            first=responses[0].status_code,
+            last=response.status_code,
+            host=(response.next_request or response.request).url.host,
+            headers=dict(response.headers),
+            body=response.text,
         )
-    result = replace(result, status=response.status_code, seconds=time.monotonic() - began)
-    first, cache_status = responses[0].status_code, response.headers.get("cf-cache-status", "")
-    if blocked := stopped_by_cloudflare(response) or url_check.inconclusive(first, cache_status):
-        return replace(result, blocked=blocked)
-    failure = health.url_failure(
-        first, result.status, url_check.expected, url_check.needs_a_password
+    verdict = judge(url_check, seen)
+    return replace(
+        result,
+        status=seen.first if verdict.by_middleware else seen.last,
+        seconds=time.monotonic() - began,
+        error=verdict.error,
+        blocked=verdict.unchecked,
+        fix=verdict.fix,
+        by_middleware=verdict.by_middleware,
+        rejects_login=verdict.rejects_login,
     )
-    if failure or response.is_success:
-        return replace(
-            result, error=failure, rejects_login=url_check.logs_in and rejects_login(first)
-        )
-    if is_required:
-        result = replace(result, blocked=f"a Traefik middleware may have returned its {first}")
-    return replace(result, status=first, by_middleware=True)
 
 
 def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:

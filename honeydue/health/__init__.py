@@ -21,7 +21,7 @@ from honeydue.health.pods import (
 )
 from honeydue.health.problems import ANYTHING, KUBECTL, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
-from honeydue.health.urls import BEHIND_ACCESS, OPEN, blocked_by_cloudflare, url_failure
+from honeydue.health.urls import BEHIND_ACCESS, OPEN, blocked_by_cloudflare
 
 __all__ = [
     "ANYTHING",
@@ -54,6 +54,5 @@ __all__ = [
     "runs_of",
     "service_of",
     "standby_problem",
-    "url_failure",
     "without_ended",
 ]

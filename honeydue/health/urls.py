@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Collection, Container, Mapping
-from typing import Final
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+from urllib.parse import quote
 
 from honeydue import suggest
 
@@ -14,12 +16,12 @@ BEHIND_ACCESS: Final = (
     "Cloudflare Access requires a login: this address is not in honeydue:operator.apiCidrs"
 )
 LOGIN_HEADER: Final = "honeydue:smokeTestHeader"
-LOGIN_REJECTED: Final = f"the login was rejected, so {LOGIN_HEADER} is not set or has expired"
 OWN_REQUEST: Final = "application/json; honeydue-check="
 """The Content-Type that marks our own requests, because Traefik already logs that header.
 
 A stranger who copies it hides only their own requests.
 """
+_ALLOW: Final = "allow the address: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
 _STATUSES: Final[Mapping[int, str]] = {
     404: "no Ingress matches this host, or the path has changed",
     502: "Traefik received no response from the pod",
@@ -33,6 +35,56 @@ _STATUSES: Final[Mapping[int, str]] = {
     526: "Cloudflare does not accept the nodes' certificate",
     530: "Cloudflare has no DNS record for this host",
 }
+
+
+@dataclass(frozen=True)
+class UrlCheck:
+    """A public URL of a service, to be checked with a GET request.
+
+    `expected` lists the statuses that its Traefik middlewares return on purpose, such as 401.
+    """
+
+    service_name: str
+    url: str
+    expected: Collection[int] = ()
+    needs_a_password: bool = False
+    is_required: bool = False
+    """True for a `smokeTest` path, which must itself return 2xx. Other URLs may redirect."""
+    logs_in: bool = False
+    header: str = field(default="", repr=False)
+    """The secret with which a required request logs in, as `Name: value`."""
+    login_must_work: bool = False
+    """True if a rejected login is the release's fault, because the header has just worked."""
+    interval: float = 0
+    """The seconds between requests that its `rateLimit` middleware allows."""
+    mark: str = "1"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Response:
+    """What the request of a check has observed, with whichever HTTP client."""
+
+    first: int
+    """The status before any redirect, or 0."""
+    last: int
+    """The status after the redirects. If that is 0, `error` says why."""
+    host: str = ""
+    """The host of the last redirect, or else of the URL."""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """The names are in lower case."""
+    body: str = ""
+    error: str = ""
+
+
+class Verdict(NamedTuple):
+    """A URL is healthy unless it has an `error`, or is `unchecked` for the given reason."""
+
+    error: str = ""
+    unchecked: str = ""
+    fix: str = ""
+    """How to get an unchecked URL checked, if that is known."""
+    by_middleware: bool = False
+    rejects_login: bool = False
 
 
 def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
@@ -49,37 +101,56 @@ def uncached(url: str) -> str:
     return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
 
 
-def inconclusive(status: int, cache_status: str = "", *, may_have_expired: bool) -> str:
-    """Return why the response to a required request says nothing about the release, or ""."""
-    if cache_status in ("HIT", "STALE", "UPDATING"):
-        return "Cloudflare served it from its cache; exclude the path from your cache rules"
-    if status == 429:
-        return "a rate limit stopped the request"
-    return LOGIN_REJECTED if may_have_expired and rejects_login(status) else ""
-
-
-def rejects_login(status: int) -> bool:
-    return status in (401, 403) or 300 <= status < 400  # A site redirects to its login page.
-
-
-def login_fix() -> str:
-    set_header = suggest.pulumi(f"config set --secret {LOGIN_HEADER}")
-    return f"{set_header} && {suggest.ops('deploy --settings-only')}"
-
-
-def url_failure(first: int, last: int, expected: Collection[int], needs_a_password: bool) -> str:
-    """Return why a public URL's response counts as a failure, or "" if it is healthy.
-
-    `first` and `last` are the HTTP statuses before and after following redirects. `expected` lists
-    the statuses that the URL's Traefik middlewares return on purpose, such as 401 for basic auth.
-    """
-    if first in expected:
-        return ""
+def judge(check: UrlCheck, response: Response) -> Verdict:
+    """Judge one response. Deploys, `ops status` and the heartbeat all use this."""
+    first, last = response.first, response.last
+    if blocked := blocked_by_cloudflare(response.host, last, response.headers, response.body):
+        return Verdict(unchecked=blocked, fix="" if blocked == BEHIND_ACCESS else _ALLOW)
+    is_redirect = 300 <= first < 400
+    rejects_login = check.logs_in and (first in (401, 403) or is_redirect)  # to a login page
+    if check.is_required:
+        if response.headers.get("cf-cache-status") in ("HIT", "STALE", "UPDATING"):
+            fix = "exclude the path from your cache rules"
+            return Verdict(unchecked="Cloudflare served it from its cache", fix=fix)
+        if first == 429:
+            return Verdict(unchecked="it returned 429, so a rate limit stopped the request")
+        if rejects_login and not check.login_must_work:
+            return _without_a_login(check, response)
+        if first in check.expected:
+            unchecked = f"it returned {first}, which may come from a Traefik middleware"
+            return Verdict(unchecked=unchecked, by_middleware=True)
+    if first in check.expected:  # The target of an intended redirect need not be ours.
+        return Verdict(by_middleware=not 200 <= last < 300)
+    if not last:
+        return Verdict(error=response.error)
     if 200 <= last < 300:
-        return OPEN if needs_a_password else ""
+        return Verdict(error=OPEN if check.needs_a_password else "")
+    cause = _STATUSES.get(last, "the application responded with an error")
     if 300 <= last < 400:
-        return f"{last}: it redirects instead of returning 2xx"
-    return f"{last}: {_STATUSES.get(last, 'the application responded with an error')}"
+        cause = f"it redirects to {_location(response)} instead of returning 2xx"
+    return Verdict(error=f"{last}: {cause}", rejects_login=rejects_login)
+
+
+def _without_a_login(check: UrlCheck, response: Response) -> Verdict:
+    fix = f"{set_login()} && {suggest.ops('deploy --settings-only')}"
+    if response.first in (401, 403):
+        seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"
+        return Verdict(unchecked=seen, fix=fix)
+    seen = f"it returned {response.first}, a redirect to {_location(response)}"
+    setting = f"honeydue:services.{check.service_name}.smokeTest"
+    fix = f"if the path has changed, update {setting}. If that is a login page: {fix}"
+    return Verdict(unchecked=seen, fix=fix)
+
+
+def _location(response: Response) -> str:
+    """Return a redirect's target, without its query, which may contain a secret."""
+    target = re.split("[?#]", response.headers.get("location", ""))[0]
+    return quote(target, safe="/:%")[:120] or "another URL"
+
+
+def set_login() -> str:
+    """Return the command that stores a new token."""
+    return suggest.pulumi(f"config set --secret {LOGIN_HEADER}")
 
 
 def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body: str) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from honeydue.clients.cloudflare import Record
 from honeydue.diagnostics import urls
+from honeydue.health.urls import UrlCheck
 from honeydue.moving.records import side_of
 from honeydue.release.history.history import History
 from honeydue.release.planning.restore import later_schema_changes
@@ -17,7 +18,7 @@ def unreachable_hosts(renamed: Sequence[tuple[Record, str]]) -> Iterator[str]:
     It has no Ingress for those names, so a 404 response counts as reachable.
     """
     hosts = {record.name for record, _ in renamed if side_of(record) == "old" and record.proxied}
-    for result in urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts]):
+    for result in urls.check([UrlCheck(host, f"https://{host}") for host in hosts]):
         if result.blocked or not 0 < result.status < 500:
             yield f"The old site may be down: {result.url}: {result.blocked or result.error}"
 

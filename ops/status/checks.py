@@ -34,7 +34,6 @@ from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
-from honeydue.health.urls import LOGIN_REJECTED, login_fix
 from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
@@ -206,8 +205,7 @@ def _database(snapshot: Snapshot) -> Iterator[Line]:
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
     for result in snapshot.url_results:
         if result.blocked:
-            fix = login_fix() if result.blocked == LOGIN_REJECTED else ""
-            yield Finding(result.url, "not checked", "", result.blocked, fix, critical=False)
+            yield Finding(result.url, "not checked", "", result.blocked, result.fix, critical=False)
         elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"
             fix = "open the URL from another network, such as on your phone"

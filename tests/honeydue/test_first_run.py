@@ -20,6 +20,7 @@ from honeydue.config.models.database import CA_PATH
 from honeydue.config.overrides import OVERRIDES
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.health.urls import UrlCheck
 from honeydue.kubernetes.traefik_values import dynamic_configuration
 from rehearsal.clouds.http import Listener
 from rehearsal.database import Postgres
@@ -90,7 +91,7 @@ def test_a_url_is_checked_although_the_resolver_has_cached_a_miss(
         look_up = partial(name_servers.authoritative_address, port=authoritative.server_address[1])
         monkeypatch.setattr(name_servers, "authoritative_address", look_up)
         for host, status in (("new.zone.test", 200), ("missing.zone.test", 0)):
-            (response,) = urls.check([urls.UrlCheck("web", site.url.replace("127.0.0.1", host))])
+            (response,) = urls.check([UrlCheck("web", site.url.replace("127.0.0.1", host))])
             assert response.status == status
         caching.shutdown()
         authoritative.shutdown()

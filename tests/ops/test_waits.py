@@ -13,6 +13,7 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials, RegistryError
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.health.urls import UrlCheck
 from honeydue.local import processes
 from honeydue.local.waiting import showing_waits, waiting_for
 from ops import cli, terminal
@@ -25,7 +26,7 @@ REQUESTS: Final[dict[str, Callable[[], object]]] = {
     "Hetzner": lambda: Hetzner("token", optional=True).servers(),
     "Cloudflare": lambda: Cloudflare("token", optional=True).zones(),
     "the registry": lambda: Credentials("registry.test", "anna", "token").succeeds("GET", "/v2/"),
-    "the public URLs": lambda: urls.check([urls.UrlCheck("api", NOBODY)]),
+    "the public URLs": lambda: urls.check([UrlCheck("api", NOBODY)]),
     "the list of K3s releases": lambda: k3s.published("v1.36.6+k3s1"),
     "git": lambda: processes.run("git", "--version"),
 }

@@ -22,8 +22,8 @@ from honeydue.clients.pulumi.state import Entry, is_foreign
 from honeydue.config import operation
 from honeydue.config.models import middlewares
 from honeydue.config.models.services import REDIS, Service, has_redis
-from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError, PlatformError
+from honeydue.health.urls import UrlCheck
 from honeydue.release.history import switch
 from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
@@ -249,6 +249,8 @@ def verify(
         raise
     for note in notes:
         pulumi.log.warn(note)
+    if verified and (passed := smoke_test.describe_passed(responses)):
+        verified += f". These required paths passed: {passed}"
     if caveat := without_smoke_test(built):
         verified += f". Note: {caveat}"
     failing = smoke_test.failing_required(responses) & set(built.affected_services)

@@ -130,7 +130,7 @@ class Canary:
             f"with a 2xx status\n  new pod:  {counts or 'no response'}"
         )
         error = evidence.explain(self.cluster, what, sample.new_pods)
-        error.what += smoke_test.advice(name, failure.rejects_login, self.anyway)
+        error.what += smoke_test.advice(name, statuses, failure.rejects_login, self.anyway)
         raise error
 
     def _announce(self, trial: Trial, probe: CanaryProbe) -> None:

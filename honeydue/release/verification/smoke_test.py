@@ -14,9 +14,9 @@ from honeydue.config.models import middlewares, services
 from honeydue.config.models.middlewares import PASSWORDS
 from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
-from honeydue.diagnostics.urls import UrlCheck, UrlResult
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import PlatformError, ReleaseError
-from honeydue.health.urls import LOGIN_HEADER, LOGIN_REJECTED, login_fix
+from honeydue.health.urls import LOGIN_HEADER, UrlCheck
 from honeydue.local.waiting import Report
 from honeydue.release.verification import streak
 
@@ -246,7 +246,7 @@ def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str
     warnings = []
     for result in results:
         if result.blocked or not result.connected:
-            fix = f"\n  fix: {login_fix()}" if result.blocked == LOGIN_REJECTED else ""
+            fix = f"\n  fix: {result.fix}" if result.fix else ""
             warnings.append(f"{result.url} was not checked: {result.blocked or result.error}{fix}")
         elif result.url in failing_before and result.error and health.OPEN not in result.error:
             warnings.append(f"{result.url} fails, as it did before: {result.error}")
@@ -255,13 +255,24 @@ def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str
             if not result.reached_cluster:
                 raise PlatformError(what)
             if result.is_required:
-                what += advice(result.service_name, result.rejects_login, anyway)
+                what += advice(result.service_name, [result.status], result.rejects_login, anyway)
             raise ReleaseError(what, service=result.service_name)
     return warnings
 
 
-def advice(service: str, rejects_login: bool, anyway: str) -> str:
+def advice(service: str, statuses: Iterable[int], rejects_login: bool, anyway: str) -> str:
     """Return the end of the error about a required path. `--no-verify` accepts only a login."""
+    text = ""
+    if any(status in (404, *_REDIRECTS) for status in statuses):
+        text += f"\n  If the path has changed, update honeydue:services.{service}.smokeTest"
     if rejects_login:
-        return f"\n  It rejects {LOGIN_HEADER}, which worked before this release.{anyway}"
-    return f"\n  If the path has changed, update honeydue:services.{service}.smokeTest"
+        text += f"\n  This path accepted {LOGIN_HEADER} before the deploy.{anyway}"
+    return text
+
+
+def describe_passed(results: Iterable[UrlResult]) -> str:
+    """Return the required paths that have passed, as in `api /api/tasks/`, or ""."""
+    passed = [own for own in results if own.is_required and not (own.error or own.blocked)]
+    return ", ".join(
+        dict.fromkeys(f"{own.service_name} {urlsplit(own.url).path}" for own in passed)
+    )

@@ -31,6 +31,7 @@ from honeydue.clients.kubernetes.objects import filled
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.health.urls import UrlCheck
 from honeydue.local import tools
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
@@ -271,7 +272,7 @@ def test_cloudflare_block_is_not_blamed_on_the_application_or_the_registry(
     response: Response, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = Listener(Request.application(lambda _: response)).start().url
-    (api,) = urls.check([urls.UrlCheck("api", url)])
+    (api,) = urls.check([UrlCheck("api", url)])
     assert (api.error, "Cloudflare" in api.blocked) == ("", True)
     monkeypatch.setenv("HONEYDUE_REGISTRY", url)
     assert registry.may(registry.Credentials("gitea", "me", "token"), "admin", "write") is None

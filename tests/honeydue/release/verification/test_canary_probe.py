@@ -8,9 +8,9 @@ from typing import Final
 
 import pytest
 
-from honeydue.diagnostics.urls import UrlCheck
 from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request
+from honeydue.health.urls import UrlCheck
 from honeydue.release.verification.canary_probe import CanaryProbe
 
 NOW: Final = datetime.now(UTC)

@@ -52,7 +52,7 @@ class Site:
     def _respond(self, request: httpx.Request) -> httpx.Response:
         self.requests.append((self.clock, request))
         if status := self.status() if request.url.path == PATH else 200:
-            return httpx.Response(status)
+            return httpx.Response(status, headers={"Location": "/tasks/?secret=1"})
         self.clock += urls.RESPONSE_SECONDS
         raise httpx.ReadTimeout("no response")
 
@@ -78,12 +78,11 @@ def test_only_the_login_path_gets_the_token_and_no_url_can_be_cached(site: Site)
 
 
 @pytest.mark.parametrize("statuses", [[200, 500], [404], [0], [200, 200, 0]])
-def test_a_path_that_keeps_failing_is_rejected_in_time_with_its_setting(
-    site: Site, statuses: list[int]
-) -> None:
+def test_a_path_that_keeps_failing_is_rejected_in_time(site: Site, statuses: list[int]) -> None:
     site.status = cycle(statuses).__next__
-    with pytest.raises(ReleaseError, match=r"honeydue:services\.api\.smokeTest$"):
+    with pytest.raises(ReleaseError, match=PATH) as failure:
         site.verify()
+    assert ("honeydue:services.api.smokeTest" in str(failure.value)) == (statuses == [404])
     assert site.clock < 45
 
 
@@ -103,6 +102,14 @@ def test_a_dead_node_in_dns_is_not_the_releases_fault(site: Site, status: int) -
 def test_one_error_before_an_obstacle_is_no_failure(site: Site, obstacle: int) -> None:
     site.status = chain([503], cycle([obstacle])).__next__
     assert "was not checked" in site.verify()[0]
+
+
+def test_a_redirect_behind_the_login_is_reported_with_its_target(site: Site) -> None:
+    site.status = lambda: 301
+    (note,) = site.verify()
+    assert "301, a redirect to /tasks/\n" in note
+    assert "services.api.smokeTest" in note
+    assert "expired" not in note
 
 
 def test_one_429_does_not_end_the_test_of_a_path(site: Site) -> None:

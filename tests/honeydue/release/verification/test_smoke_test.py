@@ -13,8 +13,8 @@ from werkzeug.wrappers import Request, Response
 from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.diagnostics import urls
-from honeydue.diagnostics.urls import UrlCheck
 from honeydue.errors import OpsError
+from honeydue.health.urls import UrlCheck
 from honeydue.release.verification import smoke_test
 from rehearsal.clouds.http import Listener
 from tests.support.releases import FIRST, PASSWORD, USERS, edited, settings_of
