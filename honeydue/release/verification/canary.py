@@ -139,8 +139,8 @@ class Canary:
         self.report(f"{name}: the canary was promoted after {describe(trial.new)}{served}")
         if probe.unchecked:
             pulumi.log.warn(
-                f"{name}: the canary was not tested on {', '.join(probe.unchecked)}. "
-                "A password, an expired login, a rate limit or a cache can cause this."
+                f"{name}: the canary gave no conclusive response to {', '.join(probe.unchecked)}, "
+                "so the smoke test after the rollout will decide."
             )
 
 

@@ -2,19 +2,38 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
+from itertools import cycle
+from types import SimpleNamespace
+from typing import Any, Final
 
+import httpx
 import pytest
 
 from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request
 from honeydue.health.urls import UrlCheck
+from honeydue.release.verification import canary_probe
 from honeydue.release.verification.canary_probe import CanaryProbe
 
 NOW: Final = datetime.now(UTC)
 OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
+
+
+def respond_with(monkeypatch: pytest.MonkeyPatch, status: Callable[[httpx.Request], int]) -> None:
+    """Send each request at once, without a thread or a delay."""
+
+    def without_a_thread(target: Callable[..., None], args: Any, **_: bool) -> SimpleNamespace:
+        return SimpleNamespace(start=lambda: target(*args))
+
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    monkeypatch.setattr(canary_probe, "Thread", without_a_thread)
+    monkeypatch.setenv("HONEYDUE_EDGE", "192.0.2.1:443")  # No name is looked up.
+    monkeypatch.setattr(
+        httpx.HTTPTransport, "handle_request", lambda _, request: httpx.Response(status(request))
+    )
 
 
 @pytest.mark.parametrize(
@@ -24,7 +43,7 @@ OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
         ([OK], [], "served"),
         ([replace(OK, outcome="failed"), OK] * 15, [], "rejected"),
         ([replace(OK, outcome="refused", status=429)] * 30, [], "unchecked"),
-        ([], [OK] * 90, "rejected"),
+        ([], [OK] * 90, "unchecked"),
         ([replace(OK, outcome="refused")] * 30, [], "rejected"),
         ([replace(OK, status=302)] * 30, [], "rejected"),
         ([], [OK], "unchecked"),
@@ -34,7 +53,7 @@ OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
         "it gets few requests",
         "it fails every other",
         "it is rate limited",
-        "it hangs",
+        "old pods get every request",
         "it returns 404",
         "it redirects",
         "Cloudflare caches it",
@@ -43,7 +62,7 @@ OK: Final = Request(NOW, "", 0, "ok", path="/caf%C3%A9")
 def test_only_the_canarys_own_response_counts(
     monkeypatch: pytest.MonkeyPatch, new: list[Request], old: list[Request], result: str
 ) -> None:
-    monkeypatch.setattr(CanaryProbe, "_send", lambda *_: None)
+    respond_with(monkeypatch, lambda _: 200)
     probe = CanaryProbe(
         [UrlCheck("api", "https://api.honeydue.test/café?page=1", is_required=True)]
     )
@@ -63,3 +82,28 @@ def test_all_paths_share_one_deadline() -> None:
     probe = CanaryProbe([UrlCheck("api", f"https://api.honeydue.test/{path}") for path in "abc"])
     probe.step(Trial(baseline=Baseline(), since=NOW, share=1 / 4, seconds=30), [], [])
     assert not probe.pending
+
+
+@pytest.mark.parametrize(
+    ("interval", "hangs", "served"), [(0.01, False, 2), (1, False, 1), (0.01, True, 0)]
+)
+def test_two_paths_behind_a_rate_limit_fail_only_if_a_request_does(
+    monkeypatch: pytest.MonkeyPatch, interval: float, hangs: bool, served: int
+) -> None:
+    new: list[Request] = []
+    old: list[Request] = []
+    round_robin = cycle([new, old])
+
+    def status(request: httpx.Request) -> int:
+        log = next(round_robin)
+        if hangs and log is new:
+            raise httpx.ReadTimeout("no response")
+        log.append(replace(OK, mark=request.headers["Content-Type"].rpartition("=")[2]))
+        return 200
+
+    respond_with(monkeypatch, status)
+    urls = [f"https://api.honeydue.test/{path}" for path in "ab"]
+    probe = CanaryProbe([UrlCheck("api", url, is_required=True, interval=interval) for url in urls])
+    trial = Trial(baseline=Baseline(), since=NOW, share=1 / 2)
+    failures = [probe.step(replace(trial, seconds=2 * step), new, old) for step in range(16)]
+    assert (any(failures), len(probe.served)) == (hangs, served)
