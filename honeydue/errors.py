@@ -48,6 +48,10 @@ class ReleaseError(OpsError):
         self.service = service
 
 
+class LoginError(ReleaseError):
+    """A required path rejects a login that it accepted before the deploy."""
+
+
 class PlatformError(OpsError):
     """Something other than the release has failed, so the same run may succeed later."""
 

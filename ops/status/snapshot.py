@@ -98,7 +98,10 @@ def take_snapshot(stack: Stack) -> Snapshot:
             snapshot.has_state = True
             snapshot.updates = history.result()
         url_results = pool.submit(
-            smoke_test.check_urls, snapshot.services, snapshot.history.login_header
+            smoke_test.check_urls,
+            snapshot.services,
+            snapshot.history.login_header,
+            required_logins=snapshot.history.required_logins,
         )
         if snapshot.has_state:
             snapshot.survey = take_survey(stack)

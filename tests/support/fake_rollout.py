@@ -221,6 +221,11 @@ class Controller:
         versions = [version for version in self._versions if version.started]
         return {_image(version.template): len(version.started) for version in versions}
 
+    def make_all_pods(self, behaviour: str) -> None:
+        """Break old and new pods alike, as a migration at startup can."""
+        for version in self._versions:
+            version.behaviour = behaviour
+
     def apply(self, image: str) -> None:
         """Change the pod template, as Pulumi does."""
         self.change("pulumi", template=_template(image))

@@ -82,6 +82,8 @@ class Revision(Stored):
     """The revision whose code a database switch runs. None if the history did not have it."""
     reverted: tuple[str, ...] = ()
     failing_before: tuple[str, ...] = ()
+    required_logins: tuple[str, ...] = ()
+    """The URLs at which a rejected login fails this run."""
     on_stale_state: bool = False
     # The results, which are added during the Pulumi run.
     ended: str = ""
@@ -96,6 +98,7 @@ class Revision(Stored):
     """Where the run failed. If it was interrupted: the last phase that it recorded."""
     cause: Cause | None = None
     failed_service: str = ""
+    failed_login: bool = False
     failing_urls: tuple[str, ...] = ()
     failing_services: tuple[str, ...] = ()
     """The services that fail a required request or most others, although not by its fault."""
@@ -288,6 +291,12 @@ class History(Stored):
     def login_header(self) -> str:
         """The last applied `honeydue:smokeTestHeader`, which the heartbeat also sends."""
         return str(self.infrastructure.get(LOGIN_HEADER) or "")
+
+    @property
+    def required_logins(self) -> set[str]:
+        """The URLs that accepted the login before an unfinished deploy that may have broken it."""
+        started = [run for run in self.unfinished_deploys if run.has_started]
+        return {url for run in started for url in run.required_logins}
 
     @property
     def abandoned(self) -> dict[str, Revision]:

@@ -28,6 +28,7 @@ from honeydue.config.models.base import INHERITED
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
+from honeydue.health.urls import set_login
 from honeydue.release.drift.detection import WORKLOADS, Drift
 from honeydue.release.history.history import History, Origin, Revision
 from honeydue.release.history.release import Release
@@ -508,6 +509,8 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     intended = history.revision(operation.revision)
     target = history.revision(failed.rollback_to or history.restorable[-1].number)
     migrations = restore.later_schema_changes(history, target.number, target.database)
+    if failed.failed_login:
+        yield from _for_a_rejected_login(situation, operation)
     if failed.rerendered:
         yield reverting_the_update()
     yield Step("to fix the code, commit the fix, then", suggest.ops("deploy"))
@@ -527,6 +530,16 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     yield from _migrated_release(situation, failed)
     yield from _rollback(situation, target, "if an outage, such as the database's, was the cause")
     yield from _backups(target, migrations)
+
+
+def _for_a_rejected_login(situation: Situation, intended: Restore) -> Iterator[Step]:
+    """A repair takes the token from the stack file, but not the release that was rejected."""
+    repair = intended.model_copy(update={"action": "repair"})
+    command = f"{set_login()} && {suggest.ops('repair')}"
+    yield from _option(situation, repair, "if you can log in, set a fresh token", command)
+    if plan := _plan_of_the_file(situation, situation.history.intended_release):
+        purpose = "to accept the rejected login, and apply the stack file's settings"
+        yield _with_consent(plan, purpose, suggest.ops("deploy --settings-only --no-verify"))
 
 
 def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[Step]:

@@ -280,7 +280,11 @@ class Plan:
 
     def required_logins(self, accepted_now: Collection[str]) -> set[str]:
         """Return the URLs at which a rejected login fails this run, instead of being a warning."""
-        return set(accepted_now) if self.verify_seconds and self._is_new_release else set()
+        if self.operation.no_verify or self.is_switch:  # A token may be newer than the backup.
+            return set()
+        if self.verify_seconds and self._is_new_release:
+            return self.history.required_logins.union(accepted_now)
+        return self.history.required_logins
 
     def earlier_baseline(self, name: str) -> Counts | None:
         """Return a service's failures before an unfinished deploy that may have raised them since.

@@ -9,7 +9,7 @@ import pulumi
 
 from honeydue.application.stages import Stages
 from honeydue.clients.pulumi import state
-from honeydue.errors import OpsError
+from honeydue.errors import LoginError, OpsError
 from honeydue.health.requests import Counts
 from honeydue.release.history.history import Phase, timestamp
 from honeydue.release.history.store import Store
@@ -52,7 +52,7 @@ class Recorder:
         self._time = timestamp()
         self._has_ended = False
 
-    def record_start(self, failing_urls: Sequence[str]) -> None:
+    def record_start(self, failing_urls: Sequence[str], required_logins: Sequence[str]) -> None:
         """Save the pending revision.
 
         Pulumi does not tell a program about `--target`, but then skips the revision's Stash. Such a
@@ -60,7 +60,8 @@ class Recorder:
         """
         if not self._plan.has_revision:
             return
-        self.history = self._plan.started(failing_urls, self._time)
+        started = self._plan.started(failing_urls, self._time)
+        self.history = started.with_results(required_logins=tuple(required_logins))
         if not self._wait(self._store.save("revision-started", self.history)):
             self.is_targeted = True
             self.history = self._plan.targeted(self._time)
@@ -99,7 +100,11 @@ class Recorder:
         if self._plan.has_revision:
             reason = error.what.partition("\n")[0]
             self.history = self.history.failed(
-                reason, error.cause, phase=self.phase, failed_service=error.service
+                reason,
+                error.cause,
+                phase=self.phase,
+                failed_service=error.service,
+                failed_login=isinstance(error, LoginError),
             )
         self._wait(self._end())
 

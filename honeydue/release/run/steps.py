@@ -55,6 +55,7 @@ class Urls:
     for_canaries: Sequence[UrlCheck]
     failing_before: Sequence[str]
     """The URLs whose failure is not this run's fault."""
+    required_logins: Sequence[str]
 
 
 def measure_urls(run: Run) -> Urls:
@@ -80,20 +81,22 @@ def measure_urls(run: Run) -> Urls:
     logins = plan.required_logins(passed & {check.url for check in old_checks if check.logs_in})
 
     def checks(hosts: Collection[str]) -> list[UrlCheck]:
-        return [
-            replace(check, login_must_work=check.url in logins)
-            for check in smoke_test.checks(settings.services, hosts, settings.login_header)
-        ]
+        return smoke_test.checks(settings.services, hosts, settings.login_header, logins)
 
     paths = smoke_test.required_paths(checks(old_hosts))
     working = [check for check in paths if check.url not in failing]
-    return Urls(checks=checks(run.hosts), for_canaries=working, failing_before=failing)
+    return Urls(
+        checks=checks(run.hosts),
+        for_canaries=working,
+        failing_before=failing,
+        required_logins=sorted(logins),
+    )
 
 
 def record_start(run: Run, declared: Declared, urls: Urls) -> Recorder:
     """Save a pending revision in the history. No resource changes before that."""
     revision = Recorder(run.plan, declared.history, declared.stages)
-    revision.record_start(urls.failing_before)
+    revision.record_start(urls.failing_before, urls.required_logins)
     return revision
 
 
@@ -234,7 +237,8 @@ def verify(
     objects: ObjectNames,
 ) -> Results:
     """Run the smoke test, and observe the new pods."""
-    report, anyway = progress(), evidence.how_to_skip(built)
+    report = progress()
+    anyway = "" if built.target else evidence.how_to_skip(built)  # A restore gets `next_steps`.
     request = partial(smoke_test.run, urls.checks, report, has_dead_nodes=run.has_dead_nodes)
     try:
         responses = request(new_hosts=run.new_hosts)

@@ -15,7 +15,7 @@ from honeydue.config.models.middlewares import PASSWORDS
 from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlResult
-from honeydue.errors import PlatformError, ReleaseError
+from honeydue.errors import LoginError, PlatformError, ReleaseError
 from honeydue.health.urls import LOGIN_HEADER, UrlCheck
 from honeydue.local.waiting import Report
 from honeydue.release.verification import streak
@@ -44,12 +44,15 @@ _TOLERATED: Final[Mapping[str, tuple[int, ...]]] = {
 
 
 def checks(
-    declared: Services, hosts: Collection[str] | None = None, header: str = ""
+    declared: Services,
+    hosts: Collection[str] | None = None,
+    header: str = "",
+    required_logins: Collection[str] = (),
 ) -> list[UrlCheck]:
     """Return the smoke test's checks on these hosts (default: all). `header` is for the logins.
 
     They cover each service's health check path, the paths in its `smokeTest` setting, and each
-    password-protected route.
+    password-protected route. A rejected login is an error only at the URLs in `required_logins`.
 
     Other routes, such as `@/ingest`, are not requested, because their healthy response is unknown.
     """
@@ -62,9 +65,10 @@ def checks(
     for route, chain in middlewares.chains(declared).items():
         if _has_a_password(chain) and declared[route.service_name].replicas and route not in routes:
             routes.append(route)
-    return [
+    found = [
         _check(route, declared, header) for route in routes if hosts is None or route.host in hosts
     ]
+    return [replace(check, login_must_work=check.url in required_logins) for check in found]
 
 
 def _own_routes(service: Service, declared: Services) -> list[Route]:
@@ -133,9 +137,11 @@ def _has_a_password(chain: list[Middleware]) -> bool:
     return any(entry.kind in PASSWORDS for entry in chain)
 
 
-def check_urls(declared: Services, header: str = "", timeout: float = 0) -> list[UrlResult]:
+def check_urls(
+    declared: Services, header: str = "", timeout: float = 0, required_logins: Collection[str] = ()
+) -> list[UrlResult]:
     """Request each URL once, and retry failures for `timeout` seconds."""
-    return urls.check(checks(declared, header=header), timeout=timeout)
+    return urls.check(checks(declared, None, header, required_logins), timeout=timeout)
 
 
 def sample_twice(url_checks: Sequence[UrlCheck]) -> list[UrlResult]:
@@ -256,7 +262,8 @@ def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str
                 raise PlatformError(what)
             if result.is_required:
                 what += advice(result.service_name, [result.status], result.rejects_login, anyway)
-            raise ReleaseError(what, service=result.service_name)
+            kind = LoginError if result.rejects_login else ReleaseError
+            raise kind(what, service=result.service_name)
     return warnings
 
 

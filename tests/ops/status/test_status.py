@@ -10,12 +10,15 @@ from typing import Any
 import httpx2
 import pytest
 from lightkube.resources.apps_v1 import Deployment
+from werkzeug import Request, Response
 from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.client import NAMESPACE, TAG_ANNOTATION
+from honeydue.errors import OpsError
 from ops.status import health
 from tests.support.fake_cluster import typed
 from tests.support.fake_production import HETZNER, HOST, NODES, FakeProduction
+from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource
 from tests.support.fake_workloads import add_access_log
 from tests.support.pod_statuses import POD, ago, crash
@@ -211,3 +214,26 @@ def test_without_a_cluster_status_shows_urls_and_lost_versus_unreachable_servers
     prod.lose(*NODES)
     assert (verdict(prod), fixes(prod)) == ("unhealthy", ["ops rebuild"])
     assert "Hetzner no longer has the servers honeydue-1" in prod.output
+
+
+def test_a_rejected_login_is_critical_only_if_it_worked_before_an_unfinished_deploy(
+    prod: FakeProduction,
+) -> None:
+    def is_critical() -> list[bool]:
+        return [found["critical"] for found in prod.findings() if "401" in found["cause"]]
+
+    program = FakeProgram(prod)
+    program.up(
+        {
+            "services.api.smokeTest": [{"path": "/me", "login": True}],
+            "smokeTestHeader": "X-Token: 1",
+        }
+    )
+    prod.network.apps[HOST] = Request.application(
+        lambda request: Response(status=401 if request.path == "/me" else 200)
+    )
+    assert is_critical() == [False]
+    with pytest.raises(OpsError):
+        program.up({"release": "badbad0"})
+    prod.set_history(program.history.with_results(required_logins=(f"https://{HOST}/me",)))
+    assert is_critical() == [True]

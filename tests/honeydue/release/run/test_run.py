@@ -18,6 +18,7 @@ from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
+from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from tests.support import sample
 from tests.support.fake_rollout import PATH, FakeRollout
@@ -334,3 +335,44 @@ def test_a_switch_must_pass_the_paths_that_failed_while_the_services_were_stoppe
         )
     assert cluster.timeline.index(MIGRATION) < cluster.timeline.index(SMOKE_TEST)
     assert not {BACKUP, CANARY} & set(cluster.timeline)
+
+
+def test_a_login_that_a_failed_deploy_has_broken_fails_its_rollback_too(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    login = (
+        with_service("api", smokeTest=[{"path": PATH, "login": True}]),
+        config("smokeTestHeader", "Authorization: Token 1"),
+    )
+    state = {resource.urn: resource for resource in run(*login)}
+    assert f"required paths passed: api {PATH}" in history_of(run(*login)).revisions[0].verification
+    cluster = cluster_with(state.values())
+
+    def fails(*changes: sample.Change, wanted: Restore | None = None) -> History:
+        def save(resource: Recorded) -> Mapping[str, Any]:
+            state[resource.urn] = resource
+            return vendor(resource)
+
+        before = list(state.values())
+        with pytest.raises(OpsError, match="401"):
+            rerun(
+                monkeypatch,
+                *login,
+                *changes,
+                state=before,
+                outputs=save,
+                operation=wanted,
+                cluster=cluster,
+            )
+        return read_history(map(vars, state.values()))
+
+    cluster.when["api is ready"] = lambda: cluster.api.make_all_pods("answers-401")
+    fails(config("release", "bbbbbbb"), env("EMAIL_PORT", "2525"))
+    history = fails(wanted=Restore(action="rollback", revision=1))
+
+    (track,) = next_steps(Situation("prod", history))
+    assert track.advice.steps[0].command.endswith("honeydue:smokeTestHeader && ops repair")
+    assert Plan(history, sample.settings(*login)).required_logins([])
+    assert not Plan(
+        history, sample.settings(*login), operation.Deploy(no_verify=True)
+    ).required_logins([])
