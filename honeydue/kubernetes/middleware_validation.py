@@ -80,7 +80,9 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
     _ready_traefik_pods(cluster)
     try:
         for number, name in enumerate([*names, "none"]):
-            cluster.request("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
+            route = _route(f"{trial}-{number}", name)
+            # Its name is random, so a conflict means that a response was lost.
+            cluster.request("POST", f"{_PATH}/ingressroutes", route, also_ok=(409,))
         if unresolved := wait_until(problems, SECONDS, report):
             raise OpsError(
                 f"could not validate the new middlewares: {unresolved[0]}", suggest.ops("status")

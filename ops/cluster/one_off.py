@@ -24,7 +24,7 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Event, Pod, Secret
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Kubernetes, path
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Kubernetes
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import (
     filled,
@@ -141,9 +141,7 @@ class OneOff:
         if variables:
             self._cluster.create(Secret(metadata=metadata, stringData=dict(variables)))
             spec.containers[0].envFrom = [EnvFromSource(secretRef=SecretEnvSource(name=self._name))]
-        # If a response is lost, the retry on the next manager returns 409 Conflict.
-        pod = Pod(metadata=metadata, spec=spec).to_dict()
-        self._cluster.request("POST", path(Pod), pod, also_ok=(409,))
+        self._cluster.create(Pod(metadata=metadata, spec=spec))
         if variables:  # The Secret is then deleted with the pod, even if this process is killed.
             uid = uid_of(self._pod())
             owner = {"apiVersion": "v1", "kind": "Pod", "name": self._name, "uid": uid}

@@ -9,6 +9,7 @@ Objects use lightkube's types, and objects.py has accessors for them. Use `reque
 from __future__ import annotations
 
 import json
+import secrets
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -64,6 +65,7 @@ APPLY: Final = "APPLY"
 JSON_PATCH: Final = "JSON_PATCH"
 """A pseudo HTTP method that sends a PATCH with a list of operations (RFC 6902)."""
 TIMEOUT: Final = 5.0  # seconds; the API server's etcd health check takes up to 2
+_CREATED_BY: Final = "honeydue.com/request"
 _ANY_MANAGER: Final = "https://manager.invalid"
 """A placeholder URL, which the `Failover` transport replaces with an API server's address."""
 _PATCHES: Final = {
@@ -174,9 +176,21 @@ class Kubernetes:
             return cast("Kind", self._typed.get(cast("Any", kind), name, namespace=namespace))
 
     def create(self, item: Kind, namespace: str = NAMESPACE) -> Kind:
-        """Create the object and return it as stored by the API server."""
-        with _translating_api_errors():
-            return cast("Kind", self._typed.create(cast("Any", item), namespace=namespace))
+        """Create the object and return it as stored by the API server.
+
+        If a response is lost, the request is repeated and gets a conflict. An annotation then
+        shows whether the existing object is the one that this call has created.
+        """
+        meta, mark = cast("Any", item).metadata, secrets.token_hex(8)
+        meta.annotations = {**(meta.annotations or {}), _CREATED_BY: mark}
+        try:
+            with _translating_api_errors():
+                return cast("Kind", self._typed.create(cast("Any", item), namespace=namespace))
+        except (RefusedError, UnreachableError):
+            found: Any = self.find(type(item), meta.name, namespace)
+            if found and (found.metadata.annotations or {}).get(_CREATED_BY) == mark:
+                return cast("Kind", found)
+            raise
 
     def patch(
         self, kind: type[Resource], name: str, namespace: str = NAMESPACE, **fields: Any
