@@ -7,6 +7,7 @@ from typing import Any
 
 from honeydue import suggest
 from honeydue.config.changes import DIRECT_HOST, RELEASE, SERVICES, Change, value
+from honeydue.config.commits import are_same, is_among
 from honeydue.errors import OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history.history import History, Revision
@@ -31,11 +32,9 @@ def find_revision(history: History, code: str) -> Revision | None:
             f"choose a revision, or its commit: {suggest.ops('releases')}",
         )
     found = [
-        run
-        for run in releases
-        if run.action != "switch" and code[:7] in {own[:7] for own in run.commits.values()}
+        run for run in releases if run.action != "switch" and is_among(code, run.commits.values())
     ]
-    if len({frozenset(run.code) for run in found}) > 1:
+    if not all(are_same(run.code, found[0].code) for run in found):
         numbers = ", ".join(str(run.number) for run in found)
         what = f"commit {code} was deployed with different code of other services"
         raise OpsError(what, f"specify one of the revisions {numbers}: {suggest.ops('releases')}")

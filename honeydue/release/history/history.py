@@ -18,6 +18,7 @@ from pydantic import ConfigDict, Field
 
 from honeydue.config import release_settings
 from honeydue.config.changes import Change
+from honeydue.config.commits import is_among, without
 from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
 from honeydue.errors import Cause
@@ -308,12 +309,12 @@ class History(Stored):
         recent: set[str] = set()
         for revision in self.revisions:
             if revision.release and revision.action == "rollback":
-                abandoned |= dict.fromkeys(recent - revision.code, revision)
+                abandoned |= dict.fromkeys(without(recent, revision.code), revision)
             if revision.action == "switch":
                 abandoned |= dict.fromkeys(self._newer_code(revision), revision)
             if revision.release and revision.has_succeeded:
                 abandoned = {
-                    code: by for code, by in abandoned.items() if code not in revision.code
+                    code: by for code, by in abandoned.items() if not is_among(code, revision.code)
                 }
                 recent.clear()
             if revision.cause != "platform":  # Otherwise nothing speaks against its commits.
@@ -321,7 +322,12 @@ class History(Stored):
         return abandoned
 
     def has_abandoned(self, code: Iterable[str]) -> bool:
-        return not self.abandoned.keys().isdisjoint(code)
+        return bool(self.abandoned_by(code))
+
+    def abandoned_by(self, code: Iterable[str]) -> Revision | None:
+        """Return the run that has abandoned any of this code."""
+        wanted = list(code)
+        return next((run for left, run in self.abandoned.items() if is_among(left, wanted)), None)
 
     def _newer_code(self, switch: Revision) -> set[str]:
         """Return the code that was first deployed after the code that this switch has chosen.
@@ -331,10 +337,10 @@ class History(Stored):
         first: dict[str, int] = {}
         for revision in self.revisions:
             if revision.number < switch.number:
-                first = dict.fromkeys(revision.code, revision.number) | first
+                first |= dict.fromkeys(without(revision.code, first), revision.number)
         chosen = self.revision(switch.code_of).code if switch.code_of else ()
-        since = max((first[code] for code in chosen), default=0)
-        return {code for code, number in first.items() if number > since} - switch.code
+        since = max((first[code] for code in first if is_among(code, chosen)), default=0)
+        return without((code for code in first if first[code] > since), switch.code)
 
     def release_of(self, revision: Revision) -> Release:
         """Return the settings and images that a revision deployed. They must still be stored."""

@@ -11,6 +11,7 @@ from pydantic.alias_generators import to_camel
 from honeydue.application.pods import PodConfiguration, pod_template, text_files
 from honeydue.application.redis_manifests import redis_deployment, redis_files
 from honeydue.config import changes, release_settings
+from honeydue.config.commits import is_same
 from honeydue.config.hashing import content_hash
 from honeydue.config.models import middlewares, services
 from honeydue.config.models.database import Connection
@@ -102,7 +103,7 @@ class Release(Stored):
     def commit(self) -> str:
         """The application's Git commit. Empty if no service is built from it."""
         written = str(self.settings.get(changes.RELEASE))
-        own = (commit for commit in self.commits.values() if written.startswith(commit))
+        own = (commit for commit in self.commits.values() if is_same(written, commit))
         return next(own, "")
 
     @property

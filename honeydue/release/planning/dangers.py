@@ -195,7 +195,7 @@ def _new_backup_password(plan: Plan) -> Iterator[Danger]:
 def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
     """Yield the code that the operator has abandoned, or that would undo a later deploy."""
     history, release = plan.history, plan.release
-    intended, abandoned = history.intended_release, history.abandoned
+    intended = history.intended_release
     assert intended
     if plan.is_switch and (release.database, release.images) == (
         intended.database,
@@ -206,10 +206,10 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
     if not (plan.target or plan.is_switch or history.has_abandoned(intended.commits.values())):
         alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
     for name, commit in (release.images | release.commits).items():
-        if commit in abandoned:
+        if by := history.abandoned_by([commit]):
             noun = "commit" if name in release.commits else "image"
             text = f"{noun} {commit} was rolled back, and will be deployed again"
-            if (by := abandoned[commit]).action == "switch" and by.database == release.database:
+            if by.action == "switch" and by.database == release.database:
                 text += ". It will migrate the restored data"
             yield Danger(DangerKind.ROLLED_BACK_COMMIT, text, alternative)
         elif commit in plan.older_commits:

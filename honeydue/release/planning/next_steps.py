@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 from honeydue import suggest
 from honeydue.config import changes
 from honeydue.config.changes import SERVICES, Change, Config
+from honeydue.config.commits import is_same
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse, read_services
 from honeydue.config.models.base import INHERITED
@@ -404,7 +405,9 @@ def without_the_image(situation: Situation, rollback: Plan) -> Advice:
         running = situation.history.intended_release
         assert running
         older = [
-            new for name, new in release.commits.items() if running.commits.get(name, new) != new
+            new
+            for name, new in release.commits.items()
+            if not is_same(running.commits.get(name, new), new)
         ]
         commits = restore.commits_to_set(situation.file or {}, release.settings)
         commits.pop(changes.RELEASE, None)

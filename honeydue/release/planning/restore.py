@@ -9,6 +9,7 @@ from typing import Any
 from honeydue import suggest
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
+from honeydue.config.commits import is_among
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.operation import Restore, RestoreAction
@@ -71,7 +72,8 @@ def earlier(history: History, revision: Revision) -> list[Revision]:
     for target in reversed(history.restorable):
         if target.number < before and target.release not in rejected:
             rejected.add(target.release)
-            if target.status != "rolled-back" and target.code.isdisjoint(abandoned):
+            is_abandoned = any(is_among(code, abandoned) for code in target.code)
+            if target.status != "rolled-back" and not is_abandoned:
                 found.append(target)
     return found
 
@@ -89,8 +91,7 @@ def _previous(history: History) -> Revision:
 
 def _find(history: History, wanted: str) -> Revision:
     for revision in reversed(history.restorable):
-        commits = {commit[:7] for commit in revision.commits.values()}
-        if wanted == str(revision.number) or wanted[:7] in commits:
+        if wanted == str(revision.number) or is_among(wanted, revision.commits.values()):
             return revision
     raise OpsError(
         f"{wanted} is not one of the last {KEPT} successful releases", suggest.ops("releases")

@@ -7,6 +7,7 @@ from pathlib import Path
 import pulumi
 
 from honeydue import suggest
+from honeydue.config.commits import is_same
 from honeydue.config.models import alerts, services
 from honeydue.images.checkout import Checkout
 from honeydue.local.waiting import Report
@@ -61,7 +62,7 @@ def preview_summary(plan: Plan, project: Path) -> list[Line]:
     for service in by_repository.values():
         checkout = Checkout(project, plan.settings.config, service)
         commit = plan.release.commits[service.name]
-        if before.get(service.name, commit) != commit:
+        if not is_same(before.get(service.name, commit), commit):
             lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
         head = checkout.head_after(commit)
         if head and not (plan.is_switch or plan.history.has_abandoned([head])):

@@ -17,6 +17,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.cloudflare import client_limit
 from honeydue.config import overrides, stacks
 from honeydue.config.changes import Config
+from honeydue.config.commits import is_among, is_same
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
 from honeydue.config.models.base import INHERITED
@@ -100,7 +101,7 @@ def _older_commits(plan: Plan, project: Path) -> list[str]:
     pairs = {
         (commit, running[name]): plan.settings.services[name]
         for name, commit in plan.release.commits.items()
-        if running.get(name, commit) != commit
+        if not is_same(running.get(name, commit), commit)
     }
     return [
         commit
@@ -116,7 +117,7 @@ def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> 
     # Without a checkout, the order of their first deploys decides.
     succeeded = (revision for revision in history.revisions if revision.has_succeeded)
     deployed = [name for revision in succeeded for name in revision.commits.values()]
-    return commit in deployed[: deployed.index(other)]
+    return is_among(commit, deployed[: deployed.index(other)])
 
 
 def _name_the_stack_in_advice(stack: str) -> None:

@@ -553,3 +553,16 @@ def test_the_summary_says_why_scaling_restarts_pods_and_how_to_prevent_it() -> N
 def test_a_rebuild_is_recorded_with_its_commit() -> None:
     production = after({}).run(after({}).plan_restore("rebuild", FIRST))
     assert production.history.revisions[-1].commit == "aaaaaaa"
+
+
+@pytest.mark.parametrize(
+    ("first", "again", "is_same"),
+    [("badbad01", "badbad0", True), ("badbad0", "badbad01", True), ("badbad01", "badbad02", False)],
+)
+def test_a_rolled_back_commit_is_recognised_at_any_length(
+    first: str, again: str, is_same: bool
+) -> None:
+    production = after({}, {"release": first})
+    production = production.run(production.plan_rollback())
+    plan = production.plan(edited(FIRST, {"release": again}))
+    assert (DangerKind.ROLLED_BACK_COMMIT in kinds(plan)) == is_same

@@ -1,0 +1,25 @@
+"""Compares Git commits, which the operator may abbreviate to any length from seven digits."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+_SHORTEST: Final = 7
+
+
+def is_same(first: str, other: str) -> bool:
+    short, long = sorted((first, other), key=len)
+    return len(short) >= _SHORTEST and long.startswith(short)
+
+
+def is_among(commit: str, others: Iterable[str]) -> bool:
+    return any(is_same(commit, other) for other in others)
+
+
+def without(commits: Iterable[str], others: Collection[str]) -> set[str]:
+    return {commit for commit in commits if not is_among(commit, others)}
+
+
+def are_same(first: Collection[str], others: Collection[str]) -> bool:
+    return not (without(first, others) or without(others, first))
