@@ -159,7 +159,7 @@ def report(error: Exception) -> None:
     """Print an error to stderr. Strip control characters, since it may quote a remote server."""
     if isinstance(error, OSError):  # a full disk, for example
         error = OpsError(str(error), "fix the cause, then rerun the command")
-    print("error:", "\n".join(map(sanitize, str(error).split("\n"))), file=sys.stderr)
+    note("error: " + "\n".join(map(sanitize, str(error).split("\n"))))
 
 
 def confirmed(question: str, *, yes: bool) -> bool:

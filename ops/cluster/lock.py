@@ -30,7 +30,7 @@ from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.errors import OpsError
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack
-from ops.terminal import confirmed
+from ops.terminal import confirmed, say
 
 
 def _holder(title: str) -> str:
@@ -124,7 +124,7 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
 
 def _wait_for_processes(processes: Sequence[str], locked: OpsError) -> None:
     if any(map(is_alive, processes)):
-        print(f"{sanitize(locked.what)}\nWaiting for it to finish …", flush=True)
+        say(f"{sanitize(locked.what)}\nWaiting for it to finish …")
     while any(map(is_alive, processes)):
         time.sleep(1)
 

@@ -393,23 +393,21 @@ class Mover:
             fixes.append(f"To switch the users despite these results: {self._rerun(accept=accept)}")
             raise OpsError("\n    ".join(lines), "\n       ".join(fixes))
         self._replies.update(replies)
-        print()
+        say("")
         for failure in failed:
             say(f"Accepted: {failure.url} {failure.what}", "yellow")
         if not any(service.smoke_test for service in settings.services.values()):
             say("No service has a smokeTest path, so the database was not tested.", "yellow")
         elif hosts and not failed:
-            print("The new cluster has passed the smokeTest paths.")
+            say("The new cluster has passed the smokeTest paths.")
         if replies:
             exceptions = ", apart from accepted differences" if self._accepted else ""
-            print(
-                f"Both clusters respond identically{exceptions} (paths compared: {len(replies)})."
-            )
+            say(f"Both clusters respond identically{exceptions} (paths compared: {len(replies)}).")
         if unserved := sorted(
             {url.partition("/")[0] for url, reply in replies.items() if reply.status != 404}
             - set(settings.hosts)
         ):
-            print(f"The new cluster does not serve {', '.join(unserved)}.")
+            say(f"The new cluster does not serve {', '.join(unserved)}.")
 
     def _old_replies(self) -> dict[str, Reply]:
         """Print what was not imported, and return the responses to compare with, if any."""
@@ -417,7 +415,7 @@ class Mover:
         if not old or not self._old.identity:
             return {}
         if left_out := as_text(CoverageReport(old, settings).lines()):
-            print(f"{left_out}\n")
+            say(f"{left_out}\n")
         hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
         if not self._renames and not set(hosts) - set(settings.hosts):
             return {}
@@ -588,7 +586,7 @@ class Mover:
             ):
                 self._stack.engine.up(Request(), message="move", quiet=True)
                 return
-        print(
+        say(
             "Your settings have other changes too. To review and apply them: "
             f"{suggest.pulumi('up')}"
         )
@@ -609,19 +607,19 @@ class Mover:
         results = smoke_test.check_urls(
             services, self._settings.login_header, timeout=urls.TIMEOUT_SECONDS
         )
-        print(f"\n{url_table(results)}\n")
+        say(f"\n{url_table(results)}\n")
         left_out = self._redis.left_out if self._redis else {}
         keys = sanitize(", ".join(list(left_out)[:5]))
         if len(left_out) > 5:
             keys += " …"
         if left_out:
-            print(
+            say(
                 paint(
                     f"Redis keys not copied (already present, or of an unsupported type): {keys}",
                     "yellow",
                 )
             )
-        print(
+        say(
             f"Traffic and workers are now on the {self.target.name} cluster. Commit and push "
             f"{self._stack.settings.file.name}."
         )

@@ -64,8 +64,12 @@ def ways_to_proceed(situation: Situation, plan: Plan, found: Sequence[Danger], c
 @contextmanager
 def advising(stack: Stack) -> Iterator[None]:
     """Add the next steps to an OpsError from the block, or print them after Ctrl-C."""
+    revision = stack.history().next_number
     try:
         yield
+    except OSError as error:
+        fix = render_tracks(current_advice(stack)) or _how_to_continue(stack, revision)
+        raise OpsError(str(error), fix) from None
     except OpsError as error:
         tracks = current_advice(stack)
         # The advice for a pod that cannot start repeats the error's fix, and checks it first.
@@ -74,8 +78,20 @@ def advising(stack: Stack) -> Iterator[None]:
         raise OpsError(error.what, fix or suggest.ops("status")) from None
     except KeyboardInterrupt:
         say("Interrupted.")
-        say(f"  fix: {render_tracks(current_advice(stack)) or 'to continue, rerun the command'}")
+        say(f"  fix: {render_tracks(current_advice(stack)) or _how_to_continue(stack, revision)}")
         raise
+
+
+def _how_to_continue(stack: Stack, revision: int) -> str:
+    """If this revision is a rollback that has succeeded, a rerun would go further back."""
+    try:
+        deployed = stack.history().deployed
+    except OpsError:
+        return suggest.ops("status")
+    if deployed and deployed.number >= revision and deployed.action == "rollback":
+        finish = suggest.ops(f"rollback {deployed.number}")
+        return f"the rollback is live. To write it to the stack file: {finish}"
+    return "to continue, rerun the command"
 
 
 @waiting_for("the current state of production")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
@@ -68,8 +69,18 @@ def locked(stack: Stack, title: str, seen: Observed) -> Iterator[Observed]:
         if pending and not any(type_.startswith(VENDORS) for type_ in pending.values()):
             # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
-        with advising(stack):
+        with advising(stack), _surviving_the_terminal():
             yield observed
+
+
+@contextmanager
+def _surviving_the_terminal() -> Iterator[None]:
+    """Ignore SIGHUP, so that a closed terminal cannot come between a deploy and its rollback."""
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGHUP, before)
 
 
 @contextmanager

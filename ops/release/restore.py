@@ -63,10 +63,11 @@ def write_rollback(stack: Stack) -> None:
                 f"{copy}"
             )
         stack.settings.write({**change, changes.IMAGES: release.digests or None})
-    except OpsError as error:
+    except (OpsError, OSError) as error:
+        cause = error.what if isinstance(error, OpsError) else error
         fix = suggest.ops(f"rollback {history.restorable[-1].number}")
         say(
-            f"{file.name} was not written: {error.what}\n"
+            f"{file.name} was not written: {cause}\n"
             f"  fix: correct that error, then update the file: {fix}",
             "red",
         )

@@ -46,7 +46,7 @@ def complete_state(stack: Stack, request: Request) -> None:
     A vendor whose API is unavailable is normally skipped. OpsError is raised instead if Pulumi has
     a pending operation on one of that vendor's resources, or plans to create such a resource.
     """
-    print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
+    say("Comparing Pulumi's state with Hetzner and Cloudflare …")
     vendors = Vendors(stack)
     state = stack.backend.export()
     interrupted = _interrupted(state)

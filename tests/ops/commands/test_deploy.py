@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import re
+import signal
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
+from unittest import mock
 
 import httpx2
 import pytest
@@ -358,3 +362,31 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     assert was_locked == [False, True]
     seen, previous = prod.pulumi.updates[0].inspection, prod.stack.backend.state()
     assert inspect_cluster(previous, detection.unmodified, seen) is seen
+
+
+def test_a_closed_terminal_does_not_cancel_the_rollback(prod: FakeProduction) -> None:
+    def write(_: str) -> None:
+        signal.raise_signal(signal.SIGHUP)
+        raise OSError(errno.EIO, "Input/output error")
+
+    def close_the_terminal() -> None:
+        sys.stderr = mock.Mock(write=write)  # `prod.ops` restores it.
+
+    program = FakeProgram(prod)
+    program.meanwhile = close_the_terminal
+    assert prod.ops("deploy badbad0 --yes") == 3
+    assert not program.history.unfinished_runs
+
+
+@pytest.mark.parametrize("accident", [OSError(errno.ENOSPC, "No space left"), KeyboardInterrupt()])
+def test_the_advice_after_a_live_rollback_does_not_go_back_further(
+    prod: FakeProduction, accident: BaseException
+) -> None:
+    prod.deploy("ccccccc", "bbbbbbb", "aaaaaaa")
+    program = FakeProgram(prod)
+    with mock.patch("ops.release.restore.save_file", side_effect=accident):
+        prod.ops("rollback --yes")
+    assert "rerun" not in prod.output
+    (command,) = re.findall("fix: .*ops (.*)", prod.output)
+    assert prod.ops(f"{command} --yes") == 0
+    assert program.running() == prod.setting("honeydue:release") == "bbbbbbb"
