@@ -375,7 +375,7 @@ def _symptom(drift: Drift) -> str:
 
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    """Report DNS records that were added, renamed or deleted.
+    """Report DNS records that were added, edited, renamed or deleted.
 
     `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.
     """
@@ -389,12 +389,24 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         yield unreachable("Cloudflare's API", error, critical=False)
         return
     yield from _unknown_records(snapshot, records)
+    yield from _edited_records(snapshot, records)
     if snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
         return
     names = {record.id: record.name for record in records}
     if changed := planned.items() - names.items():
         cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
         yield Finding("DNS", "changed", "", cause, "", kind=Kind.DRIFT)
+
+
+def _edited_records(snapshot: Snapshot, records: Sequence[Record]) -> Iterator[Finding]:
+    declared = {entry["id"]: entry["inputs"] for entry in snapshot.state.entries(":DnsRecord")}
+    for record in records:
+        for field in ("content", "proxied"):
+            actual = getattr(record, field)
+            wanted = declared.get(record.id, {}).get(field, actual)
+            if actual != wanted:
+                cause = f"{record.name} has {field} {actual} instead of {wanted}"
+                yield Finding("DNS", "edited record", "", cause, "", kind=Kind.DRIFT)
 
 
 def _unknown_records(snapshot: Snapshot, records: Sequence[Record]) -> Iterator[Finding]:

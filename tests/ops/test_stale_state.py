@@ -65,3 +65,12 @@ def test_a_stopped_worker_is_still_drift_after_a_refresh() -> None:
     (drift,) = detection.compare(cluster, [refreshed], detection.unmodified)
 
     assert (drift.is_manual, drift.replicas, drift.manifest["spec"]["replicas"]) == (True, 0, 1)
+
+
+def test_another_image_is_still_drift_after_a_refresh() -> None:
+    refreshed = copy.deepcopy(vars(run().named("workloads-worker")))
+    manifest, cluster = refreshed["inputs"], FakeApi()
+    manifest["spec"]["template"]["spec"]["containers"][0]["image"] = "hotfix"
+    cluster.put(manifest)
+    (drift,) = detection.compare(cluster, [refreshed], detection.unmodified)
+    assert drift.manual_fields == ["spec.template.spec.containers[0].image"]

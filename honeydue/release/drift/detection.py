@@ -9,6 +9,7 @@ names, not values. Objects are handled as plain JSON because they can be of any 
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -283,10 +284,15 @@ def _compare_one(
 
 
 def _before_any_refresh(manifest: Manifest) -> Manifest:
-    """Return a workload's manifest with the `replicas` or `suspend` that the release has."""
+    """Return a workload's manifest with the images, `replicas` and `suspend` of the release."""
     with suppress(LookupError, TypeError, ValueError):  # Other objects have no such annotation.
         declared = json.loads(manifest["metadata"]["annotations"][DECLARED])
-        return manifest | {"spec": manifest["spec"] | declared}
+        images = declared.pop("images", {})
+        spec = copy.deepcopy(manifest["spec"]) | declared
+        with_pod = spec["jobTemplate"]["spec"] if "jobTemplate" in spec else spec
+        for container in with_pod["template"]["spec"]["containers"]:
+            container["image"] = images.get(container["name"], container["image"])
+        return manifest | {"spec": spec}
     return manifest
 
 
@@ -320,6 +326,8 @@ def _parts(expected: Any, live: Any, *, whole: bool) -> dict[str, tuple[Any, Any
     """
     if isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
         return {f"[{n}]": pair for n, pair in enumerate(zip(expected, live, strict=True))}
+    if whole and not (expected or live):  # `false` and `{}` differ from a missing field.
+        return None
     expected = expected or {}
     live = live or {}
     if not isinstance(expected, dict) or not isinstance(live, dict):

@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/declared: '{"replicas": 3}'
+    honeydue.com/declared: '{"replicas": 3, "images": {"api": "gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}}'
     honeydue.com/image-tag: 237c6b8
     honeydue.com/revision: '1'
     honeydue.com/spec-hash: 7e6ae94a27

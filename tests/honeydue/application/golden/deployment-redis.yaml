@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/declared: '{"replicas": 1}'
+    honeydue.com/declared: '{"replicas": 1, "images": {"redis": "public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e"}}'
     honeydue.com/spec-hash: 02d498cb6e
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'

@@ -74,6 +74,7 @@ def patch(what: str, change: object) -> str:
 
 
 SIDECAR = {"spec": {"template": {"spec": {"containers": [{"name": "debug", "image": "busybox"}]}}}}
+WITH_A_TOKEN = {"spec": {"template": {"spec": {"automountServiceAccountToken": None}}}}
 MANUAL_CHANGES = {
     "kubectl set env deploy/api DEBUG=hunter2": "api",
     "kubectl set image deploy/worker worker=another": "worker",
@@ -82,6 +83,7 @@ MANUAL_CHANGES = {
     "kubectl scale deploy/worker --replicas=0": "worker",
     "kubectl rollout pause deploy/api": "api",
     patch("deploy/api", SIDECAR): "api",
+    patch("deploy/api", WITH_A_TOKEN): "api",
     "kubectl delete deploy/worker": "worker",
     "kubectl delete networkpolicy/default-deny": "NetworkPolicy default-deny",
     patch("networkpolicy/default-deny", {"spec": {"ingress": [{}]}}): "NetworkPolicy default-deny",

@@ -15,6 +15,7 @@ from honeydue.clients.kubernetes.client import FIELD_OWNER, Manifest
 from honeydue.errors import OpsError
 from honeydue.release.drift import detection, revert
 from tests.support.fake_api import FakeApi
+from tests.support.program import run
 from tests.support.state import entry
 
 BY_PULUMI: Final = {"manager": FIELD_OWNER, "operation": "Apply", "fieldsV1": {"f:spec": {}}}
@@ -189,3 +190,13 @@ def test_a_workload_that_is_changed_or_deleted_during_a_run_stops_it(kind: Any) 
     cluster.discard(kind, "worker")
     with pytest.raises(OpsError, match="worker"):
         revert.require_unchanged(cluster, earlier)
+
+
+def test_false_and_empty_values_differ_from_missing_ones() -> None:
+    policy = next(item for item in run().all("NetworkPolicy") if "calls-of-api" in item.name)
+    entries, cluster = [vars(run().named("workloads-api")), vars(policy)], FakeApi()
+    api, calls = (cluster.put(entry["inputs"])["spec"] for entry in entries)
+    assert not detection.compare(cluster, entries, detection.unmodified)
+    del api["template"]["spec"]["automountServiceAccountToken"]
+    calls["ingress"][0]["from"][0]["namespaceSelector"] = {}
+    assert len(detection.compare(cluster, entries, detection.unmodified)) == 2
