@@ -34,6 +34,7 @@ from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import Report, wait_until
 from honeydue.release.history.switch import Switch
+from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.run.old_workloads import OURS
 from ops.cluster.kubectl import kubectl
 from ops.terminal import confirmed
@@ -85,10 +86,7 @@ def _pods_of(cluster: Cluster, names: Collection[str]) -> list[Pod]:
 
 
 def stop_services(cluster: Cluster, report: Report) -> None:
-    """Stop every service but Redis, and wait until its pods have exited. Raises OpsError.
-
-    Drift detection knows our field manager, so it does not take this for a manual change.
-    """
+    """Stop every service but Redis, and wait until its pods have exited. Raises OpsError."""
     workloads = _workloads(cluster)
     names = list(map(name_of, workloads))
     report("stopping the services")
@@ -132,23 +130,27 @@ def has_own_redis(cluster: Cluster) -> bool:
 
 
 def managed_redis(settings: Settings) -> str:
-    """Return the name of a variable or secret that holds the URL of a managed Redis, or ""."""
-    for service in settings.services.values():
-        if REDIS not in service.calls:
-            for name, text in settings.values_of(service).items():
-                if name in ("REDIS_URL", "REDIS_HOST") or text.startswith(
-                    ("redis://", "rediss://")
-                ):
-                    return name
-    return ""
+    """Return the names of the variables and secrets that point to a managed Redis, or ""."""
+    names = {
+        name
+        for service in settings.services.values()
+        if REDIS not in service.calls
+        for name, text in settings.values_of(service).items()
+        if name in ("REDIS_URL", "REDIS_HOST") or text.startswith(("redis://", "rediss://"))
+    }
+    return " and ".join(sorted(names))
 
 
 def require_emptiable(cluster: Cluster, settings: Settings, wanted: Switch) -> None:
     """Raise OpsError if `empty_redis` would fail, which would prolong the downtime."""
+    keep = wanted.model_copy(update={"keep_redis": True})
     if has_own_redis(cluster):
-        _redis(cluster, "PING", "PONG")
+        try:
+            _redis(cluster, "PING", "PONG")
+        except OpsError as error:
+            fix = f"{error.fix}{NEXT_LINE}To proceed with whatever it contains: {keep.command}"
+            raise OpsError(error.what, fix) from None
     if (name := managed_redis(settings)) and not sys.stdin.isatty():
-        keep = wanted.model_copy(update={"keep_redis": True})
         raise OpsError(
             f"nothing was changed: only you can empty the Redis of {name}, and there is no "
             "terminal to confirm that",
@@ -162,7 +164,7 @@ def empty_redis(cluster: Cluster, settings: Settings, report: Report) -> None:
         report("emptying Redis")
         _redis(cluster, "FLUSHALL", "OK")
     if name := managed_redis(settings):
-        question = f"Now empty the Redis of {name} (redis-cli -u URL FLUSHALL). Is it empty?"
+        question = f"Now empty the Redis of {name} (redis-cli -u URL FLUSHDB). Is it empty?"
         if not confirmed(question, yes=False):
             raise OpsError("Redis was not emptied, so the services are still stopped")
 

@@ -102,7 +102,12 @@ def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:
 
 def _progress(plan: Plan, wanted: Switch) -> Progress:
     earlier, database = plan.history.unfinished_switch, plan.release.database
-    is_emptied = bool(earlier and earlier.database == database and earlier.has_emptied_redis)
+    is_emptied = False
+    if earlier and earlier.has_emptied_redis:
+        since = [run for run in plan.history.revisions if run.number >= earlier.revision]
+        is_emptied = {earlier.database, *(run.database for run in since if run.release)} == {
+            database
+        }
     number = plan.history.next_number
     return Progress(switch=wanted, database=database, revision=number, has_emptied_redis=is_emptied)
 

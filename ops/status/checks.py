@@ -340,6 +340,8 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     may_be_changing = bool(running or (snapshot.state.pending and not snapshot.operation))
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
+    if snapshot.history.unfinished_switch:
+        drifts = [drift for drift in drifts if not drift.is_stopped]
     for drift in drifts[:_MAX_DRIFTS]:
         yield replace(_drifted(drift), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:

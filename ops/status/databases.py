@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from honeydue.application.rollout import CHANGED_BY
 from honeydue.clients.kubernetes.objects import Object, annotation, filled, in_app_namespace, label
 from honeydue.config.models import preset
-from honeydue.config.models.services import ALL, Services
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from ops.status.snapshot import Snapshot
 
@@ -21,10 +20,11 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     unfinished = {str(run.number): run.database for run in history.unfinished_deploys}
     running: list[Object] = [item for item in objects.replica_sets if filled(item.spec).replicas]
     running += [item for item in objects.cron_jobs if not filled(item.spec).suspend]
+    with_login = preset.database_users(snapshot.services)
     users: dict[str, set[str]] = defaultdict(set)
     for item in running:
         database = unfinished.get(annotation(item, CHANGED_BY), history.deployed.database)
-        if database and in_app_namespace(item) and _has_a_login(label(item), snapshot.services):
+        if database and in_app_namespace(item) and label(item) in with_login:
             users[database].add(label(item))
     if len(users) < 2:
         return
@@ -32,10 +32,3 @@ def check(snapshot: Snapshot) -> Iterator[Finding]:
     is_split = len({database.partition("/")[2] for database in users}) > 1
     symptom = "on different databases" if is_split else "on different database hosts"
     yield Finding("the services", symptom, "", cause, "", critical=is_split, kind=Kind.UNFINISHED)
-
-
-def _has_a_login(name: str, declared: Services) -> bool:
-    if not (service := declared.get(name)):
-        return False
-    has_password = service.secrets == ALL or preset.DATABASE["password"][1] in service.pod_secrets
-    return bool(service.database) or (preset.is_honeydue(declared) and has_password)

@@ -59,6 +59,8 @@ class FakeProgram:
         else:
             plan = Plan(self.history, settings_of(update.config), update.operation)
         drifts = update.inspection.drifts if update.inspection else ()
+        if update.inspection:
+            plan = replace(plan, history=update.inspection.applied_to(plan.history))
         self.meanwhile()
         self._run(replace(plan, drifts=drifts, origin=self._origin))
 

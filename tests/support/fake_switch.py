@@ -99,9 +99,6 @@ class Damaged:
             return httpx2.Response(200, json={})
         response = self.cluster._respond(request)
         if (request.method, kind) == ("PATCH", "deployments"):
-            owned: Manifest = {"f:spec": {"f:replicas": {}}}
-            writer = {"manager": request.url.params["fieldManager"], "fieldsV1": owned}
-            self.cluster.stored(Deployment, name)["metadata"]["managedFields"] = [writer]
             self._terminate(f"{name}-1", 660)
             self._note("scale")
         return response

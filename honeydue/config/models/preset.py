@@ -160,6 +160,19 @@ def database_setting(part: str, declared: Services) -> tuple[str, str]:
     return DATABASE[part] if is_honeydue(declared) else ("database", part)
 
 
+def database_users(declared: Services) -> list[str]:
+    """Return the services that get the database's password."""
+
+    def has_honeydues(service: Service) -> bool:
+        return service.secrets == ALL or DATABASE["password"][1] in service.pod_secrets
+
+    return [
+        name
+        for name, service in declared.items()
+        if service.database or (is_honeydue(declared) and has_honeydues(service))
+    ]
+
+
 def egress(service: Service, values: Mapping[str, str]) -> set[int]:
     """Return the database, SMTP and Apple push ports that the service is configured to use."""
     configured = [values.get(name, "") for name in ("DB_PORT", "EMAIL_PORT")]

@@ -103,6 +103,11 @@ class Drift:
         return self._reported_fields == ["spec.suspend"] and bool(self.live["spec"]["suspend"])
 
     @property
+    def is_stopped(self) -> bool:
+        """True if the only reported change is that a workload was stopped, as a switch does."""
+        return self.replicas == 0 or self.is_suspended
+
+    @property
     def setting(self) -> dict[str, int | bool]:
         """The setting that keeps a service scaled or suspended. Empty for any other drift."""
         if ":Workloads$" not in self.urn:

@@ -303,15 +303,17 @@ class History(Stored):
     def abandoned(self) -> dict[str, Revision]:
         """The code that the operator has left and not redeployed, with the run that left it.
 
-        That run is a rollback or a database switch. It counts even if it did not finish.
+        That run is a successful database switch, or a rollback, even if that did not finish.
         """
         abandoned: dict[str, Revision] = {}
         recent: set[str] = set()
         for revision in self.revisions:
             if revision.release and revision.action == "rollback":
                 abandoned |= dict.fromkeys(without(recent, revision.code), revision)
-            if revision.action == "switch":
-                abandoned |= dict.fromkeys(self._newer_code(revision), revision)
+            if revision.action == "switch" and revision.has_succeeded:
+                abandoned |= dict.fromkeys(
+                    self._newer_code(revision.code_of, revision.number), revision
+                )
             if revision.release and revision.has_succeeded:
                 abandoned = {
                     code: by for code, by in abandoned.items() if not is_among(code, revision.code)
@@ -329,18 +331,18 @@ class History(Stored):
         wanted = list(code)
         return next((run for left, run in self.abandoned.items() if is_among(left, wanted)), None)
 
-    def _newer_code(self, switch: Revision) -> set[str]:
-        """Return the code that was first deployed after the code that this switch has chosen.
+    def _newer_code(self, code_of: int | None, until: int) -> set[str]:
+        """Return the code that was first deployed after a revision's, and before revision `until`.
 
         If the history did not have the chosen commit, any of its code may be newer.
         """
         first: dict[str, int] = {}
         for revision in self.revisions:
-            if revision.number < switch.number:
+            if revision.number < until:
                 first |= dict.fromkeys(without(revision.code, first), revision.number)
-        chosen = self.revision(switch.code_of).code if switch.code_of else ()
+        chosen = self.revision(code_of).code if code_of else ()
         since = max((first[code] for code in first if is_among(code, chosen)), default=0)
-        return without((code for code in first if first[code] > since), switch.code)
+        return {code for code in first if first[code] > since}
 
     def release_of(self, revision: Revision) -> Release:
         """Return the settings and images that a revision deployed. They must still be stored."""
@@ -436,7 +438,7 @@ class History(Stored):
             if old.status == "deployed" and (new.release or not old.release):
                 is_other = old.release not in (None, new.release)
                 is_left = is_other and new.rollback_to not in (None, old.number)
-                is_abandoned = new.action == "switch" and old.code & self._newer_code(new)
+                is_abandoned = new.action == "switch" and history.has_abandoned(old.code)
                 status = "rolled-back" if is_left or is_abandoned else "superseded"
                 history = history._updated([old.number], status=status)
         return history._without_old_releases()

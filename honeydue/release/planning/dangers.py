@@ -9,8 +9,11 @@ from typing import Any, Final, NamedTuple
 from honeydue import suggest
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
+from honeydue.config.commits import is_among
+from honeydue.config.models import preset
 from honeydue.config.models.alerts import is_configured
 from honeydue.config.models.base import as_text
+from honeydue.config.operation import Deploy
 from honeydue.release.history.history import History, Origin, Revision
 from honeydue.release.history.release import Release, longest_prefix
 from honeydue.release.planning.advice import Step
@@ -26,6 +29,7 @@ class DangerKind(Enum):
     STALE_STATE = auto()
     STALE_FILE = auto()
     ROLLED_BACK_COMMIT = auto()
+    NEWER_CODE = auto()
     OLDER_COMMIT = auto()
     FAILED_UPDATE = auto()
     MANUAL_CHANGE = auto()
@@ -59,7 +63,7 @@ def dangers(plan: Plan) -> list[Danger]:
     if not history.deployed_release:
         return []
     found = [*_unfinished_switch(plan), *_stale_state(plan), *_stale_file(plan)]
-    found += [*_unwanted_commits(plan), *_manual_changes(plan)]
+    found += [*_unwanted_commits(plan), *_newer_code(plan), *_manual_changes(plan)]
     found += _applied_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
     compared = history.live[-1:] if plan.code_only else history.live
@@ -216,6 +220,22 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
             running = intended.commits[name]
             text = f"commit {commit} is older than {running}, or its checkout needs a `git pull`"
             yield Danger(DangerKind.OLDER_COMMIT, text, alternative)
+
+
+def _newer_code(plan: Plan) -> Iterator[Danger]:
+    """A switch keeps the code of a service that the chosen revision did not have."""
+    if not (isinstance(plan.operation, Deploy) and plan.operation.code_of):
+        return
+    chosen = plan.history.revision(plan.operation.code_of)
+    for name in preset.database_users(plan.settings.services):
+        service = plan.settings.services[name]
+        code = service.image or plan.release.commits[service.image_service]
+        if not is_among(code, chosen.code):
+            yield Danger(
+                DangerKind.NEWER_CODE,
+                f"{name} will run code that {chosen} did not have, which may migrate the data",
+                Step(f"to leave {name} out, remove it from the stack file, and rerun the command"),
+            )
 
 
 def _manual_changes(plan: Plan) -> Iterator[Danger]:

@@ -232,10 +232,13 @@ def _during_a_switch(history: History, progress: Progress, finding: Finding) -> 
 def _switch_back(history: History, progress: Progress) -> Switch:
     deployed = history.restorable[-1]
     host, _, name = deployed.database.partition("/")
+    has_run = any(run.action == "switch" and run.has_started for run in history.unfinished_deploys)
+    keep_redis = progress.switch.keep_redis or not has_run
+    back = Switch(name=name, code=str(deployed.number), keep_redis=keep_redis)
     if progress.database.startswith(f"{host}/"):
-        return Switch(name=name, code=str(deployed.number))
+        return back
     direct_host = changes.value(history.config, changes.DIRECT_HOST) or ""
-    return Switch(name=name, code=str(deployed.number), host=host, direct_host=direct_host)
+    return back.model_copy(update={"host": host, "direct_host": direct_host})
 
 
 def _on_a_stale_state(situation: Situation) -> Advice:

@@ -202,7 +202,11 @@ class Plan:
         """The manual changes that this Pulumi run will revert."""
         if not self.reverts_drift:
             return []
-        return [drift for drift in self.drifts if drift.is_manual and not self._is_adopted(drift)]
+        manual = [drift for drift in self.drifts if drift.is_manual and not self._is_adopted(drift)]
+        return [drift for drift in manual if not self.is_stopped_by_a_switch(drift)]
+
+    def is_stopped_by_a_switch(self, drift: Drift) -> bool:
+        return bool(self.history.unfinished_switch) and drift.is_stopped
 
     def _is_adopted(self, drift: Drift) -> bool:
         """Return True if a manual change in the cluster matches the settings being deployed."""

@@ -178,6 +178,8 @@ def _drift(plan: Plan) -> Iterator[Line]:
     for drift in plan.drifts:
         if drift in plan.reverted_changes:
             yield "drift", f"{drift.name} will be reset: {drift}"
+        elif plan.is_stopped_by_a_switch(drift):
+            yield "start", f"{drift.name}, which the switch has stopped"
         elif drift.is_manual and drift.setting:
             yield "drift", f"{drift.name} will stay {drift.kept_state}, as now configured"
         else:

@@ -68,7 +68,7 @@ def measure_urls(run: Run) -> Urls:
     old_hosts = run.hosts - run.new_hosts
     old_services = plan.deployed_services or settings.services
     old_checks = smoke_test.checks(old_services, old_hosts, settings.login_header)
-    if plan.is_switch:  # It has stopped every service.
+    if plan.is_switch or plan.history.unfinished_switch:  # It has stopped every service.
         results = []
     elif old_checks and plan.operation.action == "deploy":
         results = smoke_test.run(old_checks, report, has_dead_nodes=run.has_dead_nodes)

@@ -95,15 +95,34 @@ def test_a_failed_deploy_is_not_rolled_back_and_offers_the_old_database(
     prod: FakeProduction, damaged: Damaged
 ) -> None:
     damaged.program.ends["aaaaaaa"] = "fails"
+    damaged.program.up({"release": "ccccccc"})
     assert prod.ops(SWITCH) == 4
     assert len(prod.pulumi.updates) == 1
     assert prod.setting("honeydue:database.name") == "app"
 
     assert paste(prod, prod.output, after="old database: ") == 0
 
-    assert running(prod, damaged) == ("app", "bbbbbbb")
+    assert running(prod, damaged) == ("app", "ccccccc")
     assert damaged.events.count("flush") == 2
     assert not damaged.program.history.abandoned
+
+
+def test_redis_is_emptied_again_if_the_old_database_was_used_since(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    kill_at(prod, damaged, "record", 2)
+    damaged.program.ends["bbbbbbb"] = "is killed"
+    assert prod.ops("deploy --settings-only --allow-danger --no-rollback --yes")
+    assert prod.ops(SWITCH) == 0
+    assert damaged.events.count("flush") == 2
+
+
+def test_a_database_user_that_the_revision_did_not_have_needs_consent(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    billing = {"image": f"billing@sha256:{'1' * 64}", "database": {"URL": "url"}}
+    damaged.program.up({"services.billing": billing})
+    prod.refuses(SWITCH, "billing will run code")
 
 
 def test_a_mistake_is_refused_before_any_service_stops(

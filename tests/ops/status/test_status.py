@@ -10,7 +10,7 @@ from typing import Any
 import httpx2
 import pytest
 from lightkube.resources.apps_v1 import Deployment
-from werkzeug import Request, Response
+from werkzeug import Request
 from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.client import NAMESPACE, TAG_ANNOTATION
