@@ -43,7 +43,10 @@ def remove_node(cluster: Cluster, hetzner: Hetzner, name: str, report: Report = 
     if is_in_service(cluster.nodes().get(name), server):
         cluster.drain(name, report)
         cluster.require_quorum_without(name, report, leaves=True)  # Another may have failed since.
-    needs_its_vote = quorum_problem(cluster.nodes(), name, leaves=False)
+    nodes = cluster.nodes()
+    needs_its_vote = quorum_problem(nodes, name, leaves=False)
+    if name in nodes:
+        cluster.mark_for_removal(nodes[name])
     try:
         if server and server.status != Server.STATUS_OFF:
             if needs_its_vote:

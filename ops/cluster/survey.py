@@ -65,10 +65,12 @@ class Survey:
 
     @property
     def removed(self) -> list[str]:
-        """The servers that are off, and no longer members. They must not start from their disks."""
+        """The servers that we have powered off for good. They must not start from their disks."""
         if self.cluster_error:
             return [name for name in self.losses.off if name in self.losses.unprotected]
-        members = {name for name, node in self.nodes.items() if not node.leaving}
+        members = {
+            name for name, node in self.nodes.items() if not (node.leaving or node.is_marked)
+        }
         return [name for name in self.losses.off if name not in members]
 
     @property
@@ -179,7 +181,7 @@ def _remedy(stack: Stack, survey: Survey, name: str) -> tuple[str, str]:
         return cause, fix + suggest.ops("rebuild")
     cause = "its server is running, but the node is not working"
     if name in survey.removed:
-        cause = "it has left the cluster, so do not power it on"
+        cause = "it was powered off to be removed or reinstalled, so do not power it on"
         listed = stack.settings.get("honeydue:cluster.nodes")
         if listed and name not in [value(node, "name") for node in listed]:
             return cause, f"to finish deleting it: {suggest.ops('repair --allow-danger')}"

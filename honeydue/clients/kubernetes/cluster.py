@@ -36,6 +36,7 @@ from honeydue.clients.kubernetes.client import (
     path,
 )
 from honeydue.clients.kubernetes.objects import (
+    annotation,
     is_terminating,
     is_true,
     label,
@@ -67,6 +68,7 @@ WHERE_TO_LOOK: Final = (
     "password under Rescue, and log in at its console (>_). There, run `journalctl -u k3s` and "
     "`tail /var/log/cloud-init-output.log`"
 )
+_REMOVAL: Final = "honeydue.com/removed-in-boot"
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,7 @@ class Node:
     problem: str
     cordoned: bool = False
     leaving: bool = False  # Its Node is being deleted, which cannot be undone.
+    is_marked: bool = False  # `mark_for_removal` was called, and it has not booted since.
     k3s: str = ""
     kernel: str = ""
     boot_id: str = ""  # changes on every boot
@@ -127,12 +130,14 @@ def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
     `readyz` is the /readyz response of the node's API server, or None for a worker node.
     """
     system = (node.status or NodeStatus()).nodeInfo
+    mark = annotation(node, _REMOVAL)
     described = Node(
         name=name_of(node),
         manager=readyz is not None,
         ready=is_true(node, "Ready"),
         cordoned=bool(node.spec and node.spec.unschedulable),
         leaving=is_terminating(node),
+        is_marked=bool(system and mark and mark == system.bootID),
         problem=_problem(node, readyz),
         responds=readyz is None or bool(readyz.status),
     )
@@ -254,6 +259,10 @@ class Cluster(Kubernetes):
         self._hand_over(name, report)
         _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
         self.terminate_traefik(name, report)
+
+    def mark_for_removal(self, node: Node) -> None:
+        """Record that we will power this node off for good, in case the command is then killed."""
+        self.patch(core_v1.Node, node.name, metadata={"annotations": {_REMOVAL: node.boot_id}})
 
     def terminate_traefik(self, name: str, report: Report = no_report) -> None:
         """Delete the node's Traefik pod and wait until it has terminated.

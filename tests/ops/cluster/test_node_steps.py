@@ -330,3 +330,11 @@ def test_a_rebuild_without_quorum_starts_only_the_members(prod: FakeProduction) 
     prod.ops("rebuild --yes")
 
     assert prod.events == [("start", "honeydue-3")]
+
+
+def test_a_node_that_we_powered_off_is_not_powered_on_again(prod: FakeProduction) -> None:
+    interrupt_after(prod, "poweroff")
+    assert first_fix(prod) == "nodes replace honeydue-2"
+    prod.ops("rebuild --yes")
+    assert prod.events == [("stop", "honeydue-2")]
+    assert prod.ops(REPLACE) == 0
