@@ -210,14 +210,15 @@ def choose(question: str, options: Collection[str], preferred: str = "") -> str:
 def phase(what: str) -> Iterator[None]:
     """Print the name of a step, followed by its duration when the block exits."""
     began = time.monotonic()
-    print(f"  {what:<44}", end="", flush=True)
+    with suppress(OSError):
+        print(f"  {what:<44}", end="", flush=True)
     try:
         with hiding_waits():
             yield
     except BaseException:
-        print()
+        say("")
         raise
-    print(f"{duration(time.monotonic() - began):>7}")
+    say(f"{duration(time.monotonic() - began):>7}")
 
 
 class Clock:

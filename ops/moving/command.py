@@ -597,8 +597,12 @@ class Mover:
         differences = []
         if self.target is self._new and not self._is_repeated:
             with phase("checking every host again"):
+                replies = self._replies
+                if self._old_is_lost:  # The hosts that were not moved are lost with it.
+                    hosts = self._settings.hosts
+                    replies = {url: replies[url] for url in replies if url.split("/")[0] in hosts}
                 differences = behaviour.compare(
-                    self._replies,
+                    replies,
                     behaviour.public_reply,
                     self._accepted,
                     seconds=urls.TIMEOUT_SECONDS,
@@ -643,11 +647,11 @@ class Mover:
             and (self.source.redis or self.target.redis)
             and self.source.problems + self.target.problems
         ):
-            raise OpsError(
-                "sessions and queued tasks were not copied",
-                "the sessions and other keys stay behind. To copy Asynq's tasks when both "
-                f"clusters are reachable: {self._rerun()}",
-            )
+            what = f"the sessions, caches and queued tasks stayed in the {self.source.name} Redis"
+            fix = f"to copy Asynq's tasks when both clusters are reachable: {self._rerun()}"
+            if not self._old_is_lost:
+                raise OpsError(what, fix)
+            say(f"Note: {what}, so users may be logged out.\n  fix: {fix}", "yellow")
         if failing := [f"{result.url}: {result.error}" for result in results if result.error]:
             what = "\n    ".join(["users get errors", *failing])
             raise OpsError(what, f"to find the cause: {suggest.ops('status')}")

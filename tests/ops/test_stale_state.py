@@ -27,7 +27,7 @@ def stale(prod: FakeProduction) -> FakeProduction:
 
 def test_status_advises_a_deploy_of_the_stack_file(stale: FakeProduction) -> None:
     assert stale.ops("status") != 0
-    assert re.search(r"state: stale\n.*\n +fix .*pulumi .*up\n", stale.output)
+    assert re.search(r"state: stale\n.*\n +fix .*pulumi .*refresh && pulumi .*up\n", stale.output)
     assert "ops repair" not in stale.output
 
 

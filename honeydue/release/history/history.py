@@ -110,6 +110,11 @@ class Revision(Stored):
         return self.status not in ("pending", "failed")
 
     @property
+    def has_failed(self) -> bool:
+        """True if this run has recorded its own failure, and was not merely interrupted."""
+        return self.status == "failed" and self.cause != "interruption"
+
+    @property
     def has_started(self) -> bool:
         """True if this run got far enough to migrate the database or to change a service."""
         return self.phase not in ("infrastructure", "backup")

@@ -126,7 +126,7 @@ def _stale_state(plan: Plan) -> Iterator[Danger]:
 def deploying_the_file() -> Step:
     """`ops deploy` would take the commit from the checkout, or from the stale history."""
     purpose = "check that the stack file has the commit and the settings that should run, then"
-    return Step(purpose, suggest.pulumi("up"))
+    return Step(purpose, f"{suggest.pulumi('refresh')} && {suggest.pulumi('up')}")
 
 
 def _stale_file(plan: Plan) -> Iterator[Danger]:

@@ -128,7 +128,8 @@ def _unfinished(run: Revision, kind: Kind, fix: str = "") -> Finding:
     elif run.action not in ("rollback", "auto-rollback"):
         title = f"revision {run.number} ({run.action})"
     cause = "; ".join(run.notes) or "it is still running, was interrupted, or has failed"
-    return Finding(title, "unfinished", "", cause, fix, critical=False, kind=kind)
+    symptom = "failed" if run.has_failed else "unfinished"
+    return Finding(title, symptom, "", cause, fix, critical=False, kind=kind)
 
 
 # Which finding comes first
@@ -353,7 +354,9 @@ def _recovery(situation: Situation) -> Advice:
     advice = _restore(situation, intended, purpose, suggest.ops(action))
     steps = list(advice.steps)
     if history.unfinished_deploys:
-        last = history.unfinished_deploys[-1]
+        last, target = history.unfinished_deploys[-1], history.revision(intended.revision)
+        if not advice.is_decision:  # The first command is printed without its purpose.
+            steps.append(Step(f"which will restore {target}, and go no further back"))
         if not last.rollback_to and last.cause != "release":
             steps.append(Step(f"or rerun the {last.action} to resume it"))
     if sum(bool(run.rollback_to) for run in history.unfinished_runs) > 1:

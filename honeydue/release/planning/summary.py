@@ -63,7 +63,9 @@ def summarize(plan: Plan) -> list[Line]:
     if plan.reverts_drift:
         lines += _drift(plan)
     for revision in plan.history.unfinished_deploys[-3:]:
-        state = "is partly live" if revision.went_live else "did not finish"
+        state = "failed" if revision.has_failed else "did not finish"
+        if revision.went_live:
+            state += ", and is partly live"
         lines.append(("replaces", f"{revision}, which {state}"))
     return lines
 

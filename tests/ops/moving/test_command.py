@@ -10,6 +10,7 @@ from unittest import mock
 
 import httpx2
 import pytest
+from werkzeug import Response
 
 from honeydue.config import changes
 from honeydue.diagnostics import urls
@@ -469,3 +470,15 @@ def test_no_worker_runs_while_a_killed_move_has_left_a_task_in_both_queues(
     with_redis.move(back=True)
     require_finished(with_redis, "old")
     assert queued() == ["1", "0"]
+
+
+def test_a_move_from_a_lost_cluster_succeeds_and_says_what_stayed_there(
+    prod: FakeProduction, moved: TwoClusters
+) -> None:
+    assert prod.ops("move --back --yes") == 0
+    replies = {"unmoved.myhoneydue.com/": [200, []]}
+    moved.new.objects["configmaps"]["move"]["data"]["replies"] = json.dumps(replies)
+    prod.network.apps["unmoved.myhoneydue.com"] = Response(status=522)
+    moved.old.lose()
+    assert prod.ops("move --old-is-lost --yes") == 0
+    assert "tasks stayed in the old Redis" in prod.output

@@ -104,6 +104,9 @@ def test_a_required_path_must_itself_return_2xx_for_a_deploy_and_for_the_heartbe
 def test_a_required_path_behind_a_password_is_reported_as_not_checked(site: str) -> None:
     results = urls.check([UrlCheck("api", f"{site}/401", [401], is_required=True)])
     assert "was not checked" in smoke_test.judge(results, [])[0]
+    problem = monitor.check_url("api", f"{site}/401", [401], False, is_required=True)
+    assert problem
+    assert (problem.cause, problem.urgent) == (results[0].blocked, False)
 
 
 @pytest.mark.parametrize(
@@ -111,7 +114,7 @@ def test_a_required_path_behind_a_password_is_reported_as_not_checked(site: str)
     [
         ("me", "valid", ""),
         ("me", "expired", "smokeTestHeader"),
-        ("away", "valid", "smokeTestHeader"),  # The token must not follow this redirect.
+        ("away", "valid", "a redirect to"),  # The token must not follow this redirect.
         ("cached", "valid", "cache"),
         ("429", "valid", "rate limit"),
     ],
