@@ -119,10 +119,10 @@ def judge(check: UrlCheck, response: Response) -> Verdict:
         if first in check.expected:
             unchecked = f"it returned {first}, which may come from a Traefik middleware"
             return Verdict(unchecked=unchecked, by_middleware=True)
-    if first in check.expected:  # The target of an intended redirect need not be ours.
-        return Verdict(by_middleware=not 200 <= last < 300)
     if not last:
         return Verdict(error=response.error)
+    if first in check.expected:  # The target of an intended redirect need not be ours.
+        return Verdict(by_middleware=not 200 <= last < 300)
     if 200 <= last < 300:
         return Verdict(error=OPEN if check.needs_a_password else "")
     cause = _STATUSES.get(last, "the application responded with an error")

@@ -34,7 +34,7 @@ def add_api(prod: FakeProduction, ready: int = 3, tag: str = "aaaaaaa") -> dict[
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {"name": "api", "namespace": NAMESPACE, "annotations": {TAG_ANNOTATION: tag}},
-        "spec": {"replicas": 3},
+        "spec": {"replicas": 3, "selector": {}, "template": {}},
         "status": {"readyReplicas": ready},
     }
     prod.cluster.others["deployments/api"] = deployment

@@ -87,7 +87,9 @@ def test_nothing_is_suggested_while_another_command_runs() -> None:
 @pytest.mark.parametrize("end", ["times out", "is killed"])
 def test_a_rollback_that_was_not_at_fault_is_retried(end: End) -> None:
     production = after({}, B)
-    assert advice(production.run(production.plan_rollback(), end)) == "ops rollback"
+    command, effect = advice(production.run(production.plan_rollback(), end)).splitlines()
+    assert command == "ops rollback"
+    assert "will restore revision 1" in effect
 
 
 def test_a_failed_rollback_offers_the_backup_before_the_first_migration_last() -> None:
