@@ -44,6 +44,11 @@ def is_ours(record: Record) -> bool:
     return CREATED_BY in (record.comment or "")
 
 
+def stack_of_record(record: Record) -> str:
+    """Return the name of the stack that created the record, or ""."""
+    return (record.comment or "").partition(CREATED_BY)[2]
+
+
 def node_of_record(record: Record | Mapping[str, Any]) -> str:
     """Return the name of the node that a DNS record points to, read from the record's comment.
 
@@ -110,8 +115,7 @@ class Cloudflare:
             return [record for record in records if record.type in ("A", "AAAA", "CNAME")]
 
     def records_of_stack(self, stack: str) -> list[Record]:
-        suffix = f"{CREATED_BY}{stack}"
-        return [record for record in self.records() if (record.comment or "").endswith(suffix)]
+        return [record for record in self.records() if stack_of_record(record) == stack]
 
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
         """Give each DNS record its new name, in the given order and in one transaction."""

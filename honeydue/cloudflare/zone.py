@@ -11,7 +11,7 @@ import pulumi_cloudflare as cloudflare
 import pulumi_tls as tls
 
 from honeydue.cloudflare import check_zone
-from honeydue.cloudflare.zone_plan import ZonePlan
+from honeydue.cloudflare.zone_plan import ZonePlan, zone_settings
 from honeydue.config.models.dns import DnsSettings
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the maximum for Cloudflare's Origin CA
@@ -56,15 +56,11 @@ class Zone(pulumi.ComponentResource):
         self._name = name
         self._args = args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
-        if args.dns.manage_zone and (self.origin or not args.shared):
-            # Cloudflare presents a client certificate, which all its customers share.
-            self._setting("tls_client_auth", "on")
-        if args.dns.manage_zone and not args.shared:
-            self._setting("min_tls_version", "1.2")
-            self._setting("always_use_https", "on")
-            # 0 respects the application's cache headers. By default, a zone makes browsers cache
-            # files for at least four hours, which would delay a release.
-            self._setting("browser_cache_ttl", 0)
+        for setting, value in zone_settings(args.dns, shared=args.shared).items():
+            if setting != "ssl":
+                self._setting(setting, value)
+        if not (args.dns.manage_zone or args.plan.is_offline):
+            check_zone.warn_of_a_wrong_mode(args.token, args.dns)
         self.register_outputs({})
 
     def set_ssl(self, *, after: pulumi.Resource) -> pulumi.Resource:

@@ -10,6 +10,7 @@ from honeydue import health
 from honeydue.clients.cloudflare import Cloudflare, is_parked, node_of_record
 from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.clients.pulumi.state import State
+from honeydue.config.models.dns import DnsSettings
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Operation
 from honeydue.errors import OpsError
@@ -27,6 +28,26 @@ class ZonePlan:
     """The name and content of each DNS record. Some types, such as CAA, have no content."""
     is_offline: bool = False
     """True if this run must work without Cloudflare. It then checks and renames nothing there."""
+
+
+def zone_settings(dns: DnsSettings, *, shared: bool) -> dict[str, str | int]:
+    """Return the zone-wide settings that a stack applies.
+
+    `shared` is true during a move from an old cluster in the same zone, which they would affect.
+    """
+    if not dns.manage_zone:
+        return {}
+    wanted: dict[str, str | int] = {"ssl": dns.ssl}
+    if dns.ssl != "flexible" or not shared:
+        # Cloudflare presents a client certificate, which all its customers share.
+        wanted["tls_client_auth"] = "on"
+    if not shared:
+        wanted["min_tls_version"] = "1.2"
+        wanted["always_use_https"] = "on"
+        # 0 respects the application's cache headers. By default, a zone makes browsers cache
+        # files for at least four hours, which would delay a release.
+        wanted["browser_cache_ttl"] = 0
+    return wanted
 
 
 def plan_zone(previous: State, operation: Operation) -> ZonePlan:

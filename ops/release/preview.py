@@ -74,6 +74,7 @@ def losses(steps: Sequence[Step]) -> list[Danger]:
         if step.op.value in ("delete", "replace")
         and step.type.startswith(_IRREPLACEABLE)
         and (_kind(step), step.op.value) != ("DnsRecord", "delete")
+        and _kind(step) != "ZoneSetting"  # Cloudflare keeps the value of a deleted one.
         and "Kubeconfigs$" not in step.urn  # Personal keys are rotated through the settings.
     ]
 

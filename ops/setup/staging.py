@@ -104,6 +104,7 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     copied = _without_secrets({name: production[name] for name in _COPIED if production.get(name)})
     _drop_what_only_production_has(copied, declared)
     _shorten_hosts(copied, declared, value(production, "honeydue:dns.suffix") or "")
+    copied["honeydue:dns"]["manageZone"] = False  # Production owns the zone's settings.
     zone = copied["honeydue:dns"]["zone"]
     hosts = {
         host: stacks.host(_short(host, zone), zone, stacks.suffix(stack))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
@@ -26,9 +27,11 @@ from honeydue.clients.kubernetes.objects import (
     name_of,
     status_of,
 )
+from honeydue.cloudflare.check_zone import adopting_the_mode, wrong_mode
 from honeydue.config import changes
 from honeydue.config.loading import messages, parsing
 from honeydue.config.models import settings
+from honeydue.config.models.dns import DEFAULT_SSL
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
@@ -200,6 +203,21 @@ def _database(snapshot: Snapshot) -> Iterator[Line]:
     if saved:
         yield Fact("backups", saved)
     yield from findings
+
+
+def _ssl_mode(snapshot: Snapshot) -> Iterator[Line]:
+    """If a URL fails, report a zone whose SSL mode cannot work with the deployed `dns.ssl`."""
+    dns = snapshot.history.config.get("honeydue:dns")
+    if not dns or not any(result.error for result in snapshot.url_results):
+        return
+    with suppress(OpsError):  # The check of the records reports that.
+        mode = snapshot.stack.settings.cloudflare(optional=True).setting("ssl")
+        if cause := wrong_mode(dns.get("ssl", DEFAULT_SSL), mode):
+            finding = Finding("the zone", "wrong SSL mode", "", cause, "", kind=Kind.DRIFT)
+            if not snapshot.state.entries(":ZoneSetting"):  # Another stack owns the mode.
+                fix = f"{adopting_the_mode(mode)} && {suggest.ops('deploy --settings-only')}"
+                finding = replace(finding, fix=fix, kind=Kind.STATE)
+            yield finding
 
 
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
@@ -489,6 +507,7 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the state": _taints,
     "the servers": _servers,
     "the firewall": _firewall,
+    "the zone": _ssl_mode,
     "the release": _release,
     "the move": _move,
     "the settings": _secrets,

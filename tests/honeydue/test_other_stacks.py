@@ -73,4 +73,5 @@ def test_staging_declares_nothing_of_production_and_changes_no_zone_setting(
     copy = stack_file(written, "operator", "secrets", "environment")
     recording = rerun(monkeypatch, copy, stack="staging")
     require_nothing_of_production(recording, "staging")
-    assert zone_settings(recording).items() <= zone_settings(run()).items()
+    assert zone_settings(recording) == {}
+    assert "POSTGRES_USER" not in written["honeydue:environment"]

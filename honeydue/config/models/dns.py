@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_validator
 
@@ -18,6 +18,7 @@ ZoneId = Annotated[str, text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
 CloudflareToken = Annotated[
     SecretStr, secret(matching(r"[A-Za-z0-9_-]{40,80}", "40 to 80 letters, digits, - and _"))
 ]
+DEFAULT_SSL: Final = "strict"
 
 
 class DnsSettings(Section):
@@ -28,7 +29,7 @@ class DnsSettings(Section):
     suffix: Annotated[str, Field(pattern=r"^([a-z0-9]([a-z0-9-]*[a-z0-9])?)?$")] = ""
     """Suffix for short hostnames: with `staging`, the host `api` becomes `api-staging`. Default:
     none in prod, otherwise the stack name."""
-    ssl: Literal["flexible", "full", "strict"] = "strict"
+    ssl: Literal["flexible", "full", "strict"] = DEFAULT_SSL
     """Encryption between Cloudflare and the nodes, for the whole zone. `flexible` uses plaintext,
     `full` accepts any certificate, and `strict` verifies the certificate."""
     manage_zone: Boolean = True

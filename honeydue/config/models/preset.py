@@ -38,7 +38,7 @@ DATABASE: Final = {
 }
 """The section and variable that hold each database connection parameter."""
 OF_ONE_STACK: Final = (
-    *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
+    *("POSTGRES_DB", "POSTGRES_USER", "POSTGRES_PASSWORD", "SECRET_KEY"),
     *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
     *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
 )

@@ -7,7 +7,7 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.config import changes, release_settings
+from honeydue.config import changes, release_settings, stacks
 from honeydue.config.changes import DIRECT_HOST, SECRETS, SERVICES, Config
 from honeydue.config.commits import is_among
 from honeydue.config.models import preset
@@ -47,6 +47,7 @@ class DangerKind(Enum):
     BACKUP_PASSWORD = auto()
     DELETED_RESOURCE = auto()
     SECOND_CLUSTER = auto()
+    SHARED_ZONE = auto()
 
 
 class Danger(NamedTuple):
@@ -58,11 +59,12 @@ class Danger(NamedTuple):
 
 
 def dangers(plan: Plan) -> list[Danger]:
-    """Return the plan's risky changes, without duplicates. The first deploy has none."""
+    """Return the plan's risky changes, without duplicates."""
     history = plan.history
+    found = list(_shared_zone(plan))
     if not history.deployed_release:
-        return []
-    found = [*_unfinished_switch(plan), *_stale_state(plan), *_stale_file(plan)]
+        return found
+    found += [*_unfinished_switch(plan), *_stale_state(plan), *_stale_file(plan)]
     found += [*_unwanted_commits(plan), *_newer_code(plan), *_manual_changes(plan)]
     found += _applied_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
@@ -81,6 +83,17 @@ def dangers(plan: Plan) -> list[Danger]:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
         found += _failed_updates(plan)
     return list(dict.fromkeys(found))
+
+
+def _shared_zone(plan: Plan) -> Iterator[Danger]:
+    alternative = None
+    if plan.settings.stack != stacks.PRODUCTION:
+        alternative = Step(
+            "to leave the zone's settings to production, undo any edit of dns.ssl, and run",
+            suggest.pulumi("config set --path honeydue:dns.manageZone false"),
+        )
+    for effect in plan.zone_effects:
+        yield Danger(DangerKind.SHARED_ZONE, effect, alternative)
 
 
 def _unfinished_switch(plan: Plan) -> Iterator[Danger]:

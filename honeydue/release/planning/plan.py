@@ -34,6 +34,8 @@ class Plan:
     origin: Origin = field(default_factory=Origin)
     older_commits: Collection[str] = ()
     """The commits to deploy that are older than those of the intended release, or may be."""
+    zone_effects: Sequence[str] = ()
+    """Describes each zone setting that will also change for another stack's hosts."""
 
     @property
     def target(self) -> Revision | None:

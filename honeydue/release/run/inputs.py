@@ -15,14 +15,18 @@ from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
 from honeydue.clients.pulumi.state import State
 from honeydue.cloudflare import client_limit
-from honeydue.config import overrides, stacks
+from honeydue.cloudflare.check_zone import ZoneAccess, effects_on_other_stacks
+from honeydue.cloudflare.zone_plan import plan_zone, zone_settings
+from honeydue.config import changes, overrides, stacks
 from honeydue.config.changes import Config
 from honeydue.config.commits import is_among, is_same
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
 from honeydue.config.models.base import INHERITED
+from honeydue.config.models.dns import DEFAULT_SSL
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation, Restore, with_skips
+from honeydue.errors import OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history import store
 from honeydue.release.history.history import History, Origin
@@ -92,7 +96,33 @@ def make_plan(inputs: Inputs, inspection: Inspection, project: Path) -> Plan:
     plan = Plan(
         history, inputs.settings, inputs.operation, inspection.drifts, origin=Origin.of(project)
     )
-    return replace(plan, older_commits=_older_commits(plan, project))
+    return replace(
+        plan, older_commits=_older_commits(plan, project), zone_effects=_zone_effects(inputs)
+    )
+
+
+def _zone_effects(inputs: Inputs) -> list[str]:
+    """Describe how other stacks are affected by zone settings that this one has not yet applied."""
+    settings, history = inputs.settings, inputs.history
+    zone = plan_zone(inputs.previous, inputs.operation)
+    if zone.is_offline:
+        return []
+    wanted = zone_settings(settings.dns, shared=bool(settings.move))
+    new = {name: value for name, value in wanted.items() if zone.settings.get(name) != value}
+    # After a refresh, the state has Cloudflare's values. Putting ours back is a repair.
+    mode = changes.value(history.infrastructure, "honeydue:dns.ssl") or DEFAULT_SSL
+    has_new_mode = mode != settings.dns.ssl or any(
+        "dns.ssl" in run.changed for run in history.unfinished_runs
+    )
+    for name in zone.settings:
+        if name != "ssl" or not has_new_mode:
+            new.pop(name, None)
+    access = ZoneAccess(settings.cloudflare_token.get_secret_value(), settings.dns.zone_id)
+    try:
+        return effects_on_other_stacks(access, settings.stack, new)
+    except OpsError as error:
+        unchecked = f"the zone's SSL mode may change for other stacks too: {error.what}"
+        return [unchecked] if has_new_mode else []
 
 
 def _older_commits(plan: Plan, project: Path) -> list[str]:

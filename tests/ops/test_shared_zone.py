@@ -1,0 +1,71 @@
+"""Invariant 30: a run never changes the zone under another stack's hosts without a DANGER."""
+
+from __future__ import annotations
+
+import pytest
+from werkzeug.wrappers import Response
+
+from honeydue.cloudflare.zone_plan import zone_settings
+from tests.support import sample
+from tests.support.fake_production import CLOUDFLARE, HOST, FakeProduction
+from tests.support.fake_pulumi import resource
+
+ZONE = f"/client/v4/zones/{sample.CONFIG['dns']['zoneId']}"
+SETTING = "cloudflare:index/zoneSetting:ZoneSetting"
+
+
+def set_zone(prod: FakeProduction, **changed: str) -> None:
+    """Give Cloudflare and the state these settings, as an update or a refresh would leave them."""
+    prod.pulumi.forget(SETTING)
+    for name, value in (zone_settings(sample.settings().dns, shared=False) | changed).items():
+        prod.clouds.request("PATCH", f"{ZONE}/settings/{name}", value=value)
+        inputs = {"settingId": name, "value": value}
+        prod.pulumi.resources.append(resource(SETTING, name, inputs, id=name))
+
+
+def add_staging(prod: FakeProduction) -> None:
+    record = {"name": "api-staging", "type": "A", "content": "192.0.2.9", "ttl": 1}
+    comment = "honeydue-staging-1, made by Pulumi stack staging"
+    prod.clouds.request("POST", f"{ZONE}/dns_records", **record, proxied=True, comment=comment)
+
+
+def test_a_new_mode_is_dangerous_only_while_another_stack_has_hosts(prod: FakeProduction) -> None:
+    set_zone(prod)
+    prod.edit({"honeydue:dns.ssl": "flexible"})
+    assert prod.ops("deploy --settings-only --dry-run") == 0
+    assert "DANGER" not in prod.output
+    add_staging(prod)
+    prod.refuses("deploy --settings-only --yes", "ssl will change from strict to flexible")
+    assert "the stack staging" in prod.output
+
+
+def test_a_new_mode_is_dangerous_if_the_zone_cannot_be_read(prod: FakeProduction) -> None:
+    set_zone(prod)
+    prod.edit({"honeydue:dns.ssl": "flexible"})
+    prod.network.apps[CLOUDFLARE] = Response(status=429)
+    prod.refuses("deploy --settings-only --yes", "DANGER: the zone's SSL mode may change")
+
+
+def test_a_setting_that_the_stack_has_never_applied_is_dangerous(prod: FakeProduction) -> None:
+    set_zone(prod, min_tls_version="1.0")
+    prod.pulumi.forget(SETTING)
+    add_staging(prod)
+    prod.refuses("deploy --settings-only --yes", "min_tls_version will change from 1.0 to 1.2")
+    assert prod.output.count("DANGER:") == 1
+
+
+def test_putting_a_setting_back_is_not_dangerous(prod: FakeProduction) -> None:
+    set_zone(prod, ssl="flexible", min_tls_version="1.0")
+    add_staging(prod)
+    assert prod.ops("repair --yes") == 0
+    assert "DANGER" not in prod.output
+
+
+@pytest.mark.parametrize(("owns", "fix"), [(True, "ops repair"), (False, "dns.ssl flexible")])
+def test_status_reports_a_mode_that_cannot_work(prod: FakeProduction, owns: bool, fix: str) -> None:
+    set_zone(prod, ssl="flexible")
+    if not owns:
+        prod.pulumi.forget(SETTING)
+    prod.network.apps[HOST] = Response(status=404)
+    (finding,) = (found for found in prod.findings() if found["about"] == "the zone")
+    assert fix in finding["fix"]
