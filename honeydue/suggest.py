@@ -1,10 +1,11 @@
 """Builds the shell commands that error messages suggest, so that they work when pasted.
 
-    suggest.ops("rollback")    PULUMI_STACK=staging ops rollback
-    suggest.pulumi("up")       PULUMI_STACK=staging pulumi -C /home/anna/infra up
+    suggest.ops("rollback")        PULUMI_STACK=staging ops rollback
+    suggest.pulumi("up")           PULUMI_STACK=staging pulumi -C /home/anna/infra up
+    suggest.kubectl("get pods")    kubectl --user honeydue-staging -n honeydue get pods
 
-The stack and the directory are added only if the operator's shell would use other ones. They are
-known only once a command runs, so never call these functions at import time.
+A pasted command acts on the stack that printed it, or fails. The stack and the directory are known
+only once a command runs, so never call these functions at import time.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ DIRECTORY: Final = "HONEYDUE_ADVICE_DIRECTORY"
 class Shell:
     """Formats the commands that messages suggest, adding the stack and directory where needed.
 
-    A field is empty if the operator's shell already uses the right stack or directory.
+    `stack` is empty if `prod` is the only one, and `directory` if the shell is already there.
     """
 
     stack: str = ""
@@ -71,9 +72,28 @@ def pulumi(arguments: str) -> str:
     return Shell.current().command("pulumi", arguments)
 
 
+def kubectl(arguments: str, namespace: str = "honeydue") -> str:
+    """Return a `kubectl` command line that fails with the kubeconfig of any other cluster.
+
+    It selects the user, and not a context, because each context names a node, which may be down.
+    """
+    user = kubeconfig_user(Shell.current().stack or "prod")
+    scope = f" -n {namespace}" if namespace else ""
+    return f"kubectl --user {user}{scope} {arguments}"
+
+
+def kubeconfig_user(stack: str) -> str:
+    """Return the name of the user entry in this stack's kubeconfigs."""
+    return f"honeydue-{stack.rpartition('/')[2]}"
+
+
+def git(arguments: str) -> str:
+    return Shell(directory=Shell.current().directory).command("git", arguments)
+
+
 def git_pull() -> str:
     """Return the command that updates this repository, even if the stack file has local edits."""
-    return Shell(directory=Shell.current().directory).command("git", "pull --autostash")
+    return git("pull --autostash")
 
 
 def make(arguments: str) -> str:

@@ -10,10 +10,10 @@ from typing import Final
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.batch_v1 import CronJob, Job
 
+from honeydue import suggest
 from honeydue.application import job_runs
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes import jobs
-from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import (
@@ -57,7 +57,7 @@ def run(cluster: Cluster, service: Service, report: Report) -> None:
 
 def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
     mask = masking(cluster)
-    stop = f"kubectl -n {NAMESPACE} delete job {name_of(job)}"
+    stop = suggest.kubectl(f"delete job {name_of(job)}")
     hint = (
         "If the image's ENTRYPOINT starts a server instead of the preDeploy command, set "
         f"`preDeploy.entrypoint`. To stop the Job: {stop}"

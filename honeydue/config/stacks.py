@@ -6,7 +6,9 @@ production's resources.
 
 from __future__ import annotations
 
+import os
 import re
+from pathlib import Path
 from typing import Final
 
 PRODUCTION: Final = "prod"
@@ -22,6 +24,19 @@ SCHEMA_COMMENT: Final = "# yaml-language-server: $schema=docs/reference/stack.sc
 def short_name(full_name: str) -> str:
     """Return `prod` for `prod`, `acme/prod` and `acme/honeydue/prod`, like `pulumi.get_stack()`."""
     return full_name.rpartition("/")[2]
+
+
+def is_the_only_one(stack: str, project: Path) -> bool:
+    """Return True if this stack is production, and a command without a stack can mean no other."""
+    names = {file.stem.removeprefix("Pulumi.") for file in project.glob("Pulumi.*.yaml")}
+    names -= {"rehearsal"}  # Every clone has that file.
+    names |= {short_name(stack), short_name(os.environ.get("PULUMI_STACK") or stack)}
+    return names == {PRODUCTION}
+
+
+def title(stack: str) -> str:
+    """Return the stack's name as the subject of a sentence."""
+    return "Production" if stack == PRODUCTION else f"The stack {stack}"
 
 
 def cluster(stack: str) -> str:

@@ -143,9 +143,6 @@ class Explanation(NamedTuple):
     change: Change | None = None
 
 
-_KUBECTL: Final = f"kubectl -n {NAMESPACE}"
-
-
 def _pull_rules(node: str, image: str) -> Sequence[Explanation]:
     """Return the rules for an image that cannot be pulled.
 
@@ -257,7 +254,7 @@ def _in_namespace(finding: Finding, namespace: str) -> Finding:
     """Turn a finding into a warning if no user's request depends on its namespace."""
     if namespace in (NAMESPACE, SYSTEM):
         return finding
-    about, fix = f"{namespace}/{finding.about}", f"kubectl -n {namespace} describe pods"
+    about, fix = f"{namespace}/{finding.about}", suggest.kubectl("describe pods", namespace)
     return Finding(
         about, finding.symptom, finding.message, finding.cause, fix, False, pods=finding.pods
     )
@@ -381,7 +378,7 @@ class _Pod:
 
         If no rule matches, `otherwise` is reported as the cause.
         """
-        describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
+        describe = Explanation("", otherwise, suggest.kubectl(f"describe pod {name_of(self.pod)}"))
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, message))
         finding = self._finding(symptom, message, rule.cause, rule.fix, kind=rule.kind)
         return replace(finding, permanent=rule.permanent, change=rule.change)
@@ -401,7 +398,7 @@ class _Pod:
         name = name_of(self.pod)
         service = label(self.pod) or name
         if not in_app_namespace(self.pod):  # Releases do not change K3s's system pods.
-            fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
+            fix = suggest.kubectl(f"describe pod {name}", namespace_of(self.pod))
         finding = Finding(service, symptom, short(message), cause, fix, critical, permanent)
         if service == REDIS_STANDBY:  # No user and no other service depends on it.
             return replace(finding, critical=False, fix=fix or suggest.ops(f"logs {service}"))
@@ -448,7 +445,7 @@ def _deployment(deployment: Deployment) -> Finding | None:
         cause = "an unverified canary pod is serving traffic. If a deploy is running, wait for it"
         return Finding(name, "paused for a canary", "", cause, "", kind=Kind.UNFINISHED)
     cause = "its rollout is paused, so new releases will not be rolled out"
-    fix = f"{_KUBECTL} rollout resume deploy/{name}"
+    fix = suggest.kubectl(f"rollout resume deploy/{name}")
     return Finding(name, "paused", "", cause, fix, kind=Kind.POD, service=name)
 
 

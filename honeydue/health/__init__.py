@@ -19,14 +19,13 @@ from honeydue.health.pods import (
     resource_warnings,
     without_ended,
 )
-from honeydue.health.problems import ANYTHING, KUBECTL, Problem
+from honeydue.health.problems import ANYTHING, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
 from honeydue.health.urls import BEHIND_ACCESS, OPEN, blocked_by_cloudflare
 
 __all__ = [
     "ANYTHING",
     "BEHIND_ACCESS",
-    "KUBECTL",
     "OPEN",
     "REDIS_STANDBY",
     "Death",

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
+from honeydue import suggest
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
-from honeydue.health.problems import KUBECTL, Problem
+from honeydue.health.problems import Problem
 
 LATE: Final = timedelta(minutes=10)
 """A CronJob run counts as missed if it has not started this long after its scheduled time."""
@@ -32,7 +33,7 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem 
     ended = [job for job in runs if has_condition(job, "Complete") or has_condition(job, "Failed")]
     if ended and has_condition(ended[-1], "Failed"):
         cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
-        retry = f"{KUBECTL} create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}"
+        retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
         return Problem(name, "job failed", cause, retry)
     return _missed_run(cron_job, [job for job in runs if job not in ended], now)
 
@@ -49,7 +50,7 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
         return None
     cause = f"it missed the run scheduled for {due:%d %b, %H:%M} UTC"
     if not active:
-        return Problem(name, "job has stopped", cause, f"{KUBECTL} describe cronjob {name}")
+        return Problem(name, "job has stopped", cause, suggest.kubectl(f"describe cronjob {name}"))
     stuck = active[0]["metadata"]["name"]
     cause += f", because {stuck} has not finished"
-    return Problem(name, "job has stopped", cause, f"{KUBECTL} delete job {stuck}")
+    return Problem(name, "job has stopped", cause, suggest.kubectl(f"delete job {stuck}"))

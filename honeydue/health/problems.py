@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-KUBECTL: Final = "kubectl -n honeydue"
 ANYTHING: Final = "*"
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from honeydue import suggest
 from honeydue.health.objects import Json, service_of
 from honeydue.health.pods import without_ended
-from honeydue.health.problems import KUBECTL, Problem
+from honeydue.health.problems import Problem
 
 REDIS_STANDBY: Final = "redis-standby"
 MAX_LAG_SECONDS: Final = 5
@@ -42,7 +42,7 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
             "Redis", "rejects writes", "its memory is full", grow, urgent=True, change=change
         )
     elif info["aof_last_write_status"] != "ok":
-        fix = f"{KUBECTL} rollout restart deployment/redis"
+        fix = suggest.kubectl("rollout restart deployment/redis")
         yield Problem("Redis", "rejects writes", "it cannot write to its disk", fix, urgent=True)
     elif used >= 0.9 and not info["maxmemory_policy"].startswith("allkeys"):
         cause = f"it uses {used:.0%} of its memory, and will reject writes when that is full"
@@ -60,7 +60,7 @@ def standby_problem(info: Mapping[str, str], pods: Iterable[Json]) -> Problem | 
     if not symptom and standby - primary:
         return None
     cause = "if Redis's node is lost now, queued tasks and sessions will be lost with it"
-    fix = f"{KUBECTL} rollout restart deployment/{REDIS_STANDBY}"
+    fix = suggest.kubectl(f"rollout restart deployment/{REDIS_STANDBY}")
     return Problem("Redis's copy", symptom or "on the same node", cause, fix)
 
 

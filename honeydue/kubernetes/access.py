@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pulumi
 
+from honeydue import suggest
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster, Node, shared_client
 from honeydue.clients.pulumi.internals import is_known
@@ -61,7 +62,8 @@ class Access:
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
         """Return the user's kubeconfig. Its current context is a healthy control plane node."""
-        return self._kubeconfig(user, current=self._current_manager, namespace=NAMESPACE)
+        entry = replace(user, name=suggest.kubeconfig_user(pulumi.get_stack()))
+        return self._kubeconfig(entry, current=self._current_manager, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
         arguments = pulumi.Output.all(

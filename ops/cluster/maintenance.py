@@ -51,7 +51,8 @@ class ForgedPlanError(OpsError):
         super().__init__(
             "the maintenance plan was not written by `ops nodes`, so someone else may have "
             "write access to the cluster",
-            f"kubectl -n {SYSTEM} delete configmap {PLAN}; if you did not write that ConfigMap: "
+            suggest.kubectl(f"delete configmap {PLAN}", SYSTEM)
+            + "; if you did not write that ConfigMap: "
             "docs/stolen-laptop.md",
         )
 

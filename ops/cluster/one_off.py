@@ -152,7 +152,7 @@ class OneOff:
             for kind in (Pod, Secret):
                 self._cluster.delete(kind, self._name)
         except OpsError:
-            note(f"Could not delete the pod. Run: kubectl -n {NAMESPACE} delete pod {self._name}")
+            note("Could not delete the pod. Run: " + suggest.kubectl(f"delete pod {self._name}"))
 
     def wait_for_its_start(self) -> None:
         began = time.monotonic()

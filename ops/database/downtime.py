@@ -59,7 +59,7 @@ def require_stoppable(cluster: Cluster) -> None:
 def _still_running(kind: str, name: str) -> OpsError:
     return OpsError(
         f"nothing was changed: the {kind} {name} is still running",
-        f"wait for it to finish, or stop it: kubectl -n {NAMESPACE} delete {kind} {name}",
+        "wait for it to finish, or stop it: " + suggest.kubectl(f"delete {kind} {name}"),
     )
 
 
@@ -80,7 +80,7 @@ def _pods_of(cluster: Cluster, names: Collection[str]) -> list[Pod]:
         raise OpsError(
             f"{nodes} is not Ready, so its pods may keep writing to the old database",
             "power that server off in Hetzner's console, then: "
-            f"kubectl -n {NAMESPACE} delete pod --force {' '.join(map(name_of, stranded))}",
+            + suggest.kubectl(f"delete pod --force {' '.join(map(name_of, stranded))}"),
         )
     return pods
 

@@ -290,7 +290,7 @@ class Mover:
         if problems or (old.problems and not self._old_is_lost):
             raise OpsError(
                 "\n    ".join(["nothing was moved", *problems, *old.problems]),
-                "fix these problems, then rerun the command; `pulumi up` applies your settings",
+                f"fix these problems, apply any edits with `{suggest.pulumi('up')}`, and rerun",
             )
         for problem in old.problems:
             say(problem, "yellow")

@@ -23,7 +23,7 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models.services import Services
-from honeydue.config.stacks import short_name
+from honeydue.config.stacks import is_the_only_one, short_name
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.history import History
@@ -74,7 +74,7 @@ class Stack:
         Where needed, those commands then include the stack's name and the project's directory.
         """
         directory = "" if Path.cwd() == self.folder else str(self.folder)
-        name = self.full_name if self.named else ""
+        name = "" if is_the_only_one(self.name, self.folder) and not self.named else self.full_name
         return variables(
             **{
                 suggest.STACK: name,

@@ -43,4 +43,5 @@ class Options:
         for name, variable in (("no_backup", NO_BACKUP), ("no_migration", NO_MIGRATION)):
             if flags.pop(name):
                 words.append(f"{variable}=1")
-        return " ".join([*words, "ops rebuild", *suggest.format_flags(flags)])
+        rebuild = "ops rebuild" if flags["stack"] else suggest.ops("rebuild")
+        return " ".join([*words, rebuild, *suggest.format_flags(flags)])

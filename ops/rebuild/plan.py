@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.config import changes, release_settings
 from honeydue.errors import OpsError
-from honeydue.health import KUBECTL
 from honeydue.release.planning.summary import Label, Line, describe_changes, summarize
 from ops.cluster.survey import Survey
 from ops.rebuild import preflight, steps
@@ -119,8 +118,8 @@ def _context(facts: Facts, scope: Scope) -> Iterator[Line]:
     if not facts.survey.hetzner_error:
         yield "servers", str(facts.survey.losses)
     if facts.is_serving and scope.to_reinstall:
-        yield "SERVING", "production is serving users now, and this rebuild will erase it"
-        command = f"{KUBECTL} describe deployments | grep -e ^Name: -e {TAG_ANNOTATION}"
+        yield "SERVING", "this stack is serving users now, and this rebuild will erase it"
+        command = f"kubectl -n honeydue describe deployments | grep -e ^Name: -e {TAG_ANNOTATION}"
         yield "", f"To see which commit runs, use your existing kubeconfig: {command}"
     if scope.recreates_cluster:
         for drift in facts.release.drifts:

@@ -17,6 +17,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.pulumi.state import ROOT
+from honeydue.config import stacks
 from honeydue.config.changes import IMAGES
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.config.models.settings import Settings
@@ -381,7 +382,7 @@ class CheckHealth(Step):
         problems += [f"{result.url}: {result.error}" for result in results if result.error]
         if problems:
             raise OpsError("; ".join(problems))
-        context.clock.say_once("production is serving again", "green")
+        context.clock.say_once(f"{stacks.title(stack.name).lower()} is serving again", "green")
 
 
 @contextmanager

@@ -94,7 +94,7 @@ def _how_to_continue(stack: Stack, revision: int) -> str:
     return "to continue, rerun the command"
 
 
-@waiting_for("the current state of production")
+@waiting_for("the current state of the stack")
 def current_advice(stack: Stack) -> list[Track]:
     """Return the result of `next_steps` for production as it is now.
 

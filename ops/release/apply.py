@@ -12,6 +12,7 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.config import stacks
 from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError
 from honeydue.health import requests
@@ -156,7 +157,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     Return `outcome`, or a failure outcome if a service or a public URL is failing.
     """
     history = stack.history()
-    line = f"Production runs {history.deployed}"
+    line = f"{stacks.title(stack.name)} runs {history.deployed}"
     if outcome == Outcome.DONE:
         line += "."
     elif history.deployed_release == before.deployed_release:

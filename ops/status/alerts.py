@@ -55,8 +55,8 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
     last, undelivered = _last_round(snapshot, cluster)
     if not last or datetime.now(UTC) - last > _STALE:
         yield Fact("alerts", "on, but the heartbeat pod is not running")
-        fix = f"kubectl -n {HEARTBEAT} describe pods"
-        cause = "the pod that monitors production and sends alerts is not running its checks"
+        fix = suggest.kubectl("describe pods", HEARTBEAT)
+        cause = "the pod that monitors this stack and sends alerts is not running its checks"
         yield Finding("alerts", "no heartbeat", "", cause, fix, critical=False)
         return
     yield Fact("alerts", "on, but not delivered" if undelivered else f"on, last active {ago(last)}")

@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 from honeydue import health, suggest
 from honeydue.alerts.expiries import expiries
 from honeydue.clients.cloudflare import CONSOLE, Record, node_of_record, public_name
-from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import (
@@ -28,7 +27,7 @@ from honeydue.clients.kubernetes.objects import (
     status_of,
 )
 from honeydue.cloudflare.check_zone import adopting_the_mode, wrong_mode
-from honeydue.config import changes
+from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
 from honeydue.config.models import settings
 from honeydue.config.models.dns import DEFAULT_SSL
@@ -130,7 +129,9 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
         age = ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
         if deployed.rollback_to:
-            yield Fact("", f"it restored revision {deployed.rollback_to}; see `ops releases`")
+            yield Fact(
+                "", f"it restored revision {deployed.rollback_to}; see `{suggest.ops('releases')}`"
+            )
     if snapshot.running_command:
         yield Fact("in progress", str(snapshot.running_command))
     elif not history.unfinished_runs:  # Otherwise `next_steps` reports the unfinished revision.
@@ -176,7 +177,14 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
         revision, _ = missed[0]
         cause += f", and revert revision {revision.number} by {revision.user}"
         fix = suggest.git_pull()
-    yield Finding(stack.settings.file.name, "differs from production", "", cause, fix, False)
+    yield Finding(
+        stack.settings.file.name,
+        f"differs from {stacks.title(stack.name).lower()}",
+        "",
+        cause,
+        fix,
+        False,
+    )
 
 
 def _move(snapshot: Snapshot) -> Iterable[Line]:
@@ -255,7 +263,7 @@ def _cordoned_nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     in_maintenance = snapshot.maintenance.steps if snapshot.maintenance else ()
     for node in snapshot.nodes:
         if node.cordoned and not node.problem and node.name not in in_maintenance:
-            fix = f"kubectl uncordon {node.name}"
+            fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
             cause = "no new pods will be scheduled on it"
             yield Finding(node.name, "cordoned", "", cause, fix, critical=False)
 
@@ -275,7 +283,7 @@ def _one_off_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
             yield Fact("in progress", f"the pod {name_of(pod)}, started {ago(began)}")
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "it may have been abandoned, and it prevents its node from being drained"
-                fix = f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
+                fix = suggest.kubectl(f"delete pod {name_of(pod)}")
                 yield Finding(name_of(pod), "still running", "", cause, fix, critical=False)
 
 
@@ -314,7 +322,7 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
         if name not in explained and health.is_unavailable(
             deployment.to_dict(), pods, datetime.now(UTC)
         ):
-            fix = f"{health.KUBECTL} describe deployment {name}"
+            fix = suggest.kubectl(f"describe deployment {name}")
             cause = "none of its pods is ready"
             yield Finding(name, "unavailable", "", cause, fix, kind=Kind.POD, service=name)
 
@@ -373,7 +381,7 @@ def _drifted(drift: Drift) -> Finding:
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
     cause = str(drift)
     if is_deployment and is_edited:
-        cause += ". If this change was meant to undo a bad release, use `ops rollback` instead"
+        cause += f". To undo a bad release, use `{suggest.ops('rollback')}` instead"
     elif drift.is_manual:
         cause += ". This was a manual change, which the suggested fix will revert"
         if drift.adoption:

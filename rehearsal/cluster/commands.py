@@ -196,6 +196,7 @@ def kubeconfig(at: Layout, client: str) -> bytes:
     def data(name: str) -> str:
         return base64.b64encode(at.disk.path(f"{TLS}/{name}").read_bytes()).decode()
 
+    name = "honeydue-rehearsal"  # Suggested `kubectl` commands select this user.
     user = {
         "client-certificate-data": data(f"{client}.crt"),
         "client-key-data": data(f"{client}.key"),
@@ -209,8 +210,8 @@ def kubeconfig(at: Layout, client: str) -> bytes:
             "apiVersion": "v1",
             "kind": "Config",
             "clusters": [{"name": "local", "cluster": cluster}],
-            "users": [{"name": "user", "user": user}],
-            "contexts": [{"name": "local", "context": {"cluster": "local", "user": "user"}}],
+            "users": [{"name": name, "user": user}],
+            "contexts": [{"name": "local", "context": {"cluster": "local", "user": name}}],
             "current-context": "local",
         }
     ).encode()

@@ -315,7 +315,7 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     operator.edit("honeydue:protect", lambda _: False)  # for the last step
     redis = ("kubectl", "-n", "honeydue", "exec", "deploy/redis", "--", "redis-cli")
     operator.must(*redis, "SET", "session", "of user 1001")
-    paste(operator, r"(?m)^  (ops database switch restored \d.*)", advice)
+    paste(operator, r"(?m)^  (PULUMI_STACK=rehearsal ops database switch restored \d.*)", advice)
     assert "1001" not in operator.must(*redis, "GET", "session")
     assert_fully_serving(operator, user)
     assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"

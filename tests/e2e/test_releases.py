@@ -84,7 +84,7 @@ def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Opera
         terminal.process.terminate()  # It must pass that on to Pulumi, as Ctrl-C.
         text = terminal.wait_for_exit()
         assert terminal.process.wait() == 130
-    paste(operator, r"fix: (ops [\w -]+)", text)
+    paste(operator, r"fix: (PULUMI_STACK=rehearsal ops [\w -]+)", text)
     assert templates(operator) == pods
     discard_commits_after(operator, operator.revisions()[0]["commit"])
 

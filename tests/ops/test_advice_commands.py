@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from honeydue import suggest
 from honeydue.errors import OpsError
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
+from rehearsal.home import REPOSITORY
 
 
 def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Path) -> None:
@@ -20,8 +22,28 @@ def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Pat
         assert suggest.ops("status") == "ops status"
 
 
-def test_commands_specify_the_stack_if_the_operator_did() -> None:
-    with Stack("staging", Path.cwd(), named=True).in_advice():
+@pytest.mark.parametrize(
+    ("other", "prefix"), [("rehearsal", ""), ("staging", "PULUMI_STACK=prod ")]
+)
+def test_production_is_named_once_there_is_another_stack(
+    tmp_path: Path, other: str, prefix: str
+) -> None:
+    for name in ("prod", other):
+        (tmp_path / f"Pulumi.{name}.yaml").touch()
+    with Stack("prod", tmp_path).in_advice():
+        assert suggest.ops("rollback") == f"{prefix}ops rollback"
+
+
+def test_no_message_writes_a_changing_kubectl_command_itself() -> None:
+    verbs = "delete|create|rollout|uncordon|cordon|drain|scale|patch|apply|edit|set"
+    for package in ("honeydue", "ops"):
+        for file in (REPOSITORY / package).rglob("*.py"):
+            assert not re.findall(rf"(?<!`)kubectl (-n \S+ )?({verbs}) ", file.read_text()), file
+
+
+def test_commands_specify_any_other_stack_however_it_was_selected() -> None:
+    with Stack("staging", Path.cwd()).in_advice():
+        assert suggest.kubectl("uncordon a", "") == "kubectl --user honeydue-staging uncordon a"
         assert suggest.ops("status") == "PULUMI_STACK=staging ops status"
         assert suggest.pulumi("up") == "PULUMI_STACK=staging pulumi up"
     assert suggest.pulumi("up") == "pulumi up"

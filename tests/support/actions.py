@@ -60,7 +60,8 @@ def paste(operator: Operator, pattern: str, text: str) -> str:
     commands = re.findall(pattern, text)
     assert commands, text
     output = ""
-    for command in " && ".join(commands).split(" && "):
+    for pasted in " && ".join(commands).split(" && "):
+        command = re.sub("^PULUMI_STACK=rehearsal ", "", pasted)  # The shell has that variable.
         words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
         if command.startswith(("ops", "pulumi up")):
             words.append("--yes")

@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 from lightkube.resources.batch_v1 import Job
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes
+from honeydue import suggest
+from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.clients.kubernetes.objects import (
     is_true,
     label,
@@ -67,7 +68,7 @@ def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None
                 delete(cluster, job)
             else:
                 name = name_of(job)
-                kill = f"kubectl -n {NAMESPACE} delete job {name}"
+                kill = suggest.kubectl(f"delete job {name}")
                 lines.append(f"{name} is running (to kill it: {kill})")
         return lines
 

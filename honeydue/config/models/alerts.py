@@ -18,7 +18,7 @@ PingUrl = Annotated[
     secret(matching(r"https?://[\w.-]+(:\d{1,5})?/[!-~]+", "the ping URL of a Healthchecks check")),
 ]
 SAFEGUARDS: Final = {
-    "alerts": (ALERTS, "you will not be notified when production is down"),
+    "alerts": (ALERTS, "you will not be notified when this stack is down"),
     "backups": (BACKUPS, "the database is not backed up"),
 }
 """For alerts and for backups: the config key, and the consequence of leaving it unset."""

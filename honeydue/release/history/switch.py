@@ -66,7 +66,7 @@ def read(cluster: Cluster) -> Progress | None:
         return Progress.model_validate_json((config_map.data or {}).get("progress", ""))
     except ValidationError:
         what = f"the ConfigMap {NAME} was not written by `ops database switch`"
-        raise OpsError(what, f"kubectl -n {SYSTEM} delete configmap {NAME}") from None
+        raise OpsError(what, suggest.kubectl(f"delete configmap {NAME}", SYSTEM)) from None
 
 
 def write(cluster: Cluster, progress: Progress) -> None:

@@ -151,14 +151,14 @@ def _is_older(checkout: Checkout, history: History, commit: str, other: str) -> 
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
-    """Include this stack's name in suggested commands, unless it is the default stack.
+    """Include this stack's name in suggested commands, unless it is the only stack.
 
     After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
     """
     organization = pulumi.get_organization()
     if organization and organization != stacks.DIY_ORGANIZATION:
         os.environ.setdefault(suggest.FULL_NAME, f"{organization}/{stack}")
-    if stack != stacks.short_name(os.environ.get("PULUMI_STACK", stacks.PRODUCTION)):
+    if not stacks.is_the_only_one(stack, Path()):
         os.environ.setdefault(suggest.STACK, suggest.full_name(stack))
 
 

@@ -127,7 +127,7 @@ def _respect_lock(cluster: Cluster) -> None:
         return
     if holder.is_local and holder.process == os.getpid():  # `ops` runs the program itself.
         return
-    what = f"another command is changing production: {holder}"
+    what = f"another command is changing this stack: {holder}"
     if not pulumi.runtime.is_dry_run():
         command = f"{operation.IGNORE_LOCK}=1 {suggest.pulumi('up')}"
         raise OpsError(what, f"wait for it to finish; if it was killed: {command}")

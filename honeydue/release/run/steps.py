@@ -19,7 +19,7 @@ from honeydue.clients.kubernetes.client import name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi.internals import value_of
 from honeydue.clients.pulumi.state import Entry, is_foreign
-from honeydue.config import operation
+from honeydue.config import operation, stacks
 from honeydue.config.models import middlewares
 from honeydue.config.models.services import REDIS, Service, has_redis
 from honeydue.errors import OpsError, PlatformError
@@ -271,7 +271,7 @@ def prune(run: Run, cluster: Cluster, history: History, objects: ObjectNames) ->
     plan = run.plan
     if plan.deploys:  # First, because the cleanup can fail.
         verified = history.revisions[-1].verification
-        pulumi.log.info(f"Production runs {history.deployed}. {verified}.")
+        pulumi.log.info(f"{stacks.title(plan.settings.stack)} runs {history.deployed}. {verified}.")
     if history.unfinished_switch and not plan.is_switch:  # This run has replaced it.
         switch.delete(cluster)
     _stop_removed_workloads(run, cluster, objects)

@@ -318,7 +318,7 @@ def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_
 
     prod.refuses(UNATTENDED, "bucket is unreachable")
 
-    assert "production is serving" in prod.output
+    assert "is serving users now" in prod.output
     assert f"HONEYDUE_NO_BACKUP=1 ops {UNATTENDED}" in prod.output
     monkeypatch.setenv("HONEYDUE_NO_BACKUP", "1")
     assert prod.ops(f"{UNATTENDED} --dry-run") == 0
