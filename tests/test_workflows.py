@@ -66,25 +66,45 @@ def test_third_party_actions_are_pinned_by_commit() -> None:
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name
 
 
-@pytest.mark.parametrize(("author", "deployed"), [("deploy", "second"), ("anna", "first")])
-def test_a_second_deploy_waits_and_takes_only_the_first_ones_commit(
-    tmp_path: Path, author: str, deployed: str
+@pytest.mark.parametrize(
+    ("where", "author", "deployed"),
+    [
+        ("origin", "deploy", "second"),  # This run has waited for another.
+        ("origin", "anna", None),  # Re-run
+        ("checkout", "anna", None),  # another branch
+        ("checkout", "deploy", None),
+    ],
+)
+def test_only_the_current_main_is_deployed(
+    tmp_path: Path, where: str, author: str, deployed: str | None
 ) -> None:
     workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
     assert workflow["concurrency"]["cancel-in-progress"] is False
-    commit = f"git -C origin -c user.name=a -c user.email={author}@localhost commit --allow-empty"
+    commit = f"-c user.name=a -c user.email={author}@localhost commit --allow-empty"
     script = f"""
         git init -q --initial-branch=main origin
-        {commit} -qm first
+        git -C origin {commit} -qm first
         git clone -q --depth=1 "file://$PWD/origin" checkout
-        {commit} -qm second
+        git -C {where} {commit} -qm second
         cd checkout
+        exec > ../output
         {workflow["jobs"]["deploy"]["steps"][1]["run"]}
         git log -1 --format=%s
     """
-    machine = {"PATH": os.environ["PATH"]}
-    output = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, env=machine, text=True)
-    assert output.strip() == deployed
+    assert run_step(script, tmp_path, {"PATH": os.environ["PATH"]}) == (0 if deployed else 1)
+    assert (deployed or "nothing was deployed") in (tmp_path / "output").read_text()
+
+
+def test_a_tag_fills_in_our_form_and_accepts_no_danger(tmp_path: Path) -> None:
+    ours = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
+    theirs = yaml.safe_load((REPOSITORY / "examples/deploy-on-tag.yaml").read_text())
+    (job,) = theirs["jobs"].values()
+    runner = {"PATH": fake_tools(tmp_path, curl="cat > sent"), "GITHUB_SHA": "237c6b8"}
+    assert run_step(job["steps"][0]["run"], tmp_path, job["env"] | runner) == 0
+    sent = json.loads((tmp_path / "sent").read_text())
+    assert sent["ref"] == "main"
+    assert sent["inputs"].keys() == ours[True]["workflow_dispatch"]["inputs"].keys()
+    assert (sent["inputs"]["commit"], sent["inputs"]["allow_danger"]) == ("237c6b8", "false")
 
 
 def run_step(script: str, folder: Path, variables: dict[str, str]) -> int:
@@ -103,7 +123,7 @@ def test_a_job_fails_and_caches_nothing_unless_pulumi_was_installed(
     tools = "pip python pulumi" if is_installed else "pip python"
     venv = f'mkdir -p "$3/bin" && for tool in {tools}; do ln -s /bin/true "$3/bin/$tool"; done'
     path = fake_tools(tmp_path, python3=venv)
-    runner = {"PATH": path, "RUNNER_TOOL_CACHE": str(tmp_path / "cache")}
+    runner = {"PATH": path, "HOME": str(tmp_path / "cache")}
     runner |= dict.fromkeys(("GITHUB_PATH", "GITHUB_ENV"), os.devnull)
     (step,) = yaml.safe_load((REPOSITORY / setup / "action.yaml").read_text())["runs"]["steps"]
     for _ in range(2):  # The next job must not find a rejected download in the cache.

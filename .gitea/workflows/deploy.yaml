@@ -7,7 +7,9 @@ on:
   workflow_dispatch:
     inputs:
       commit:
-        description: Application commit to deploy. Defaults to the commit in the stack settings
+        description: >-
+          Commit, tag or branch of the application. Leave it empty to apply the settings, with the
+          commit that Pulumi.prod.yaml names
       service:
         description: Service to deploy the commit to, if it is built from a separate repository
       allow_danger:
@@ -34,37 +36,49 @@ jobs:
       AWS_SECRET_ACCESS_KEY: ${{ secrets.AWS_SECRET_ACCESS_KEY }}
     steps:
       - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
-      - name: get the settings of the previous run
-        # It may have committed them while this run waited. Nobody has approved any other commit.
+      - name: require the current main
+        # The previous run may have committed its release while this one waited. Nobody has approved
+        # any other new commit, and an old one, which Re-run checks out, would revert settings.
         if: github.event_name == 'workflow_dispatch'
         run: |
           git fetch --quiet origin main
           if [ "$(git log --format=%ae HEAD...FETCH_HEAD | sort -u)" = deploy@localhost ]; then
             git merge --quiet --ff-only FETCH_HEAD
           fi
+          if [ "$(git rev-parse HEAD)" != "$(git rev-parse FETCH_HEAD)" ]; then
+            echo "error: nothing was deployed, because this run does not have the current main"
+            echo '  fix: start a new run with "Run workflow", on the branch main'
+            exit 1
+          fi
       - uses: ./.gitea/actions/setup
-      - env:
+      - name: preview or deploy
+        env:
           APPLICATION: ${{ secrets.APPLICATION }}
           COMMIT: ${{ inputs.commit }}
           SERVICE: ${{ inputs.service }}
           ALLOW_DANGER: ${{ inputs.allow_danger }}
         run: |
+          clone() {
+            git clone --quiet "$1" "$2"
+            git -C "$2" fetch --quiet --update-head-ok origin '+refs/heads/*:refs/heads/*'
+          }
           own=$(pulumi config get --path honeydue:app.path 2>/dev/null || true)
-          if [ -n "$own" ]; then git clone --quiet "$APPLICATION" "$own"; fi
+          if [ -n "$own" ]; then clone "$APPLICATION" "$own"; fi
           # Other repositories share the application's URL prefix and are named like their folders.
           pulumi config get honeydue:services | python -c '
           import json, sys
           paths = {(row.get("build") or {}).get("path") for row in json.load(sys.stdin).values()}
           for path in filter(None, paths): print(path)' | while read -r path; do
-            git clone --quiet "${APPLICATION%/*}/$(basename "$path")" "$path"
+            clone "${APPLICATION%/*}/$(basename "$path")" "$path"
           done
           setting=honeydue:release
           if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
           COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
+          # With `exec`, Cancel stops the deploy even on a runner that kills only the shell.
           case "$GITHUB_EVENT_NAME,$ALLOW_DANGER" in
-            push,*) python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
-            *,true) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes --allow-danger ;;
-            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
+            push,*) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
+            *,true) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes --allow-danger ;;
+            *) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
           esac
       - name: commit the settings
         # The next `pulumi up` reads the deployed commit from the settings.

@@ -109,6 +109,7 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
     """
     dead = None
     while locked := stack.backend.locked():
+        stack.backend.clear_cache()  # The holder may still write to the state.
         # Pulumi Cloud reports only the user, so tell updates apart by their start time.
         holder = (locked.holders, [update.start_time for update in stack.backend.updates(1)])
         if holder == dead:

@@ -20,7 +20,7 @@ from honeydue.images import build
 from honeydue.release.history.history import History
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import smoke_test
-from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
+from ops.cluster.lock import acquire_lock, break_locks
 from ops.cluster.observed import Observed
 from ops.pulumi.failures import StalePlanError, without_marks
 from ops.pulumi.stack import Stack
@@ -42,9 +42,8 @@ class Outcome(IntEnum):
 def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError if another `ops` command holds the stack's locks. Remove stale locks."""
     stack.connect()
-    break_cluster_lock(stack, force=break_lock)
+    break_locks(stack, force=break_lock)
     if break_lock or stack.history().unfinished_deploys or stack.backend.state().pending:
-        break_pulumi_lock(stack, force=break_lock)
         stack.backend.clear_cache()  # Another Pulumi update may have finished in the meantime.
 
 

@@ -9,7 +9,7 @@ runs:
       shell: bash
       run: |
         checksums=scripts/pulumi.sha256
-        all="${RUNNER_TOOL_CACHE:-$HOME/.cache}/honeydue"
+        all="$HOME/.cache/honeydue-actions" # Since runner 3.2, RUNNER_TOOL_CACHE lasts for one job.
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
         printf '%s\n' "PULUMI_HOME=$tools/pulumi-home" PULUMI_STACK=prod >> "$GITHUB_ENV"
