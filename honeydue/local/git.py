@@ -1,10 +1,28 @@
-"""Advice for a git checkout that is missing a commit."""
+"""Queries a git checkout."""
 
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 
+from honeydue.errors import OpsError
 from honeydue.local.processes import run
+
+
+def describe(project: Path) -> tuple[str, bool | None]:
+    """Return the project's commit and whether it has uncommitted changes, or else ("", None).
+
+    Stack files do not count, because a revision lists its changed settings itself.
+    """
+    git = ["git", "--no-optional-locks", "-C", str(project)]
+    try:
+        head = run(*git, "rev-parse", "HEAD")
+        status = run(*git, "status", "--porcelain", "-unormal", "--", ".", ":!Pulumi.*.yaml")
+    except (OpsError, OSError):
+        return "", None
+    if head.returncode or status.returncode:
+        return "", None
+    return head.stdout.strip(), bool(status.stdout)
 
 
 def fetch_command(folder: str) -> str:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import secrets
 import tempfile
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -14,6 +16,17 @@ def local_folder() -> Path:
     folder = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "honeydue"
     folder.mkdir(parents=True, exist_ok=True)
     return folder
+
+
+def clone_id(project: Path) -> str:
+    """Return an identifier for this directory on this machine, or "" if none can be stored."""
+    try:
+        file = local_folder() / "machine-id"
+        if not (file.exists() and file.read_bytes()):
+            file.write_text(secrets.token_hex(16))
+        return hashlib.sha256(file.read_bytes() + bytes(project.resolve())).hexdigest()[:12]
+    except OSError:
+        return ""
 
 
 def save_file(name: str, text: str) -> Path:

@@ -20,6 +20,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedMap, CommentedSeq
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
+from honeydue import suggest
 from honeydue.config import stacks
 from honeydue.config.changes import ENCRYPTED, IMAGES, INHERITED_VALUES, RELEASE, Change, value
 from honeydue.config.loading.parsing import decoded
@@ -29,6 +30,21 @@ from ops.pulumi.cli import Cli
 _PLAIN: Final = (RELEASE, IMAGES)
 """Settings that every deploy writes. They contain no secrets."""
 _ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
+
+
+class ConflictError(OpsError):
+    """The stack file has git's conflict markers. `revision` is the one that should be running."""
+
+    def __init__(self, file: Path, revision: int | None = None) -> None:
+        fix = "edit the file so that it has one side of each conflict, and commit it"
+        if revision:
+            checkout = suggest.git(f"checkout origin/main -- {file.name}")
+            fix = (
+                "take main's file, and write the running release into it. Then commit and push:\n"
+                f"       {checkout} && {suggest.ops(f'rollback {revision}')}\n"
+                f"       Or, to keep other changes, {fix}"
+            )
+        super().__init__(f"{file.name} has conflict markers from git", fix)
 
 
 class SettingsFile:
@@ -50,6 +66,8 @@ class SettingsFile:
         except FileNotFoundError:
             raise self._missing() from None
         except yaml.YAMLError as error:
+            if re.search(rb"(?m)^(<{7}|>{7}) ", self.file.read_bytes()):
+                raise ConflictError(self.file) from None
             why = " ".join(str(error).split())
             what = f"{self.file.name} is not valid YAML: {why}"
             raise OpsError(what, "correct the file's syntax") from None

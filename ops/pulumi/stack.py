@@ -15,7 +15,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,6 +32,7 @@ from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli, selected_stack
 from ops.pulumi.engine import Engine, variables
 from ops.pulumi.settings import StackSettings
+from ops.pulumi.settings_file import ConflictError
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the directory that contains Pulumi.yaml
 
@@ -85,7 +86,13 @@ class Stack:
 
     def load(self) -> None:
         """Cache the settings and the state in parallel. Only the settings can raise an error."""
-        self.settings.written()
+        try:
+            self.settings.written()
+        except ConflictError:
+            intended = None
+            with suppress(OpsError):
+                intended = self.history().intended
+            raise ConflictError(self.settings.file, intended.number if intended else None) from None
         with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
             pool.submit(self.backend.state)
             self.settings.decrypted()

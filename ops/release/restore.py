@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from honeydue import suggest
@@ -13,6 +12,7 @@ from honeydue.release.history.history import History
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import with_admin_emails
 from ops.cluster.observed import Observed
+from ops.pulumi.settings_file import ConflictError
 from ops.pulumi.stack import Stack
 from ops.release.apply import run_up
 from ops.terminal import Clock, say
@@ -47,8 +47,13 @@ def finish_rollback(stack: Stack, before: History) -> None:
 def write_rollback(stack: Stack) -> None:
     """Save the deployed release's settings in the stack file, so that later deploys keep them."""
     stack.settings.clear_cache()  # The operator may have edited the file during the run.
-    with suppress(OpsError):  # It is reported below.
+    try:
         stack.load()
+    except ConflictError as error:
+        say(f"{error.what}, so this release was not written to it\n  fix: {error.fix}", "red")
+        return
+    except OpsError:
+        pass  # It is reported below.
     file, history = stack.settings.file, stack.history()
     release = history.release_of(history.restorable[-1])
     try:

@@ -17,7 +17,7 @@ from honeydue.clients.pulumi.state import EXTRAS_PAGE, SECRET, describe, is_igno
 from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
 from honeydue.release.history import store
-from honeydue.release.history.history import Origin, Revision, timestamp
+from honeydue.release.history.history import Origin, timestamp
 from honeydue.release.run.inputs import Request
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
@@ -198,13 +198,11 @@ def note_applied(stack: Stack, change: Change) -> None:
 
 def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
     history = stack.history()
-    revision = Revision(
+    revision = Origin.of(stack.folder).revision(
         number=history.next_number,
         action="infrastructure",
-        status="pending",
         changed=tuple(map(short_name, change)),
         time=timestamp(),
-        user=Origin.of(stack.folder).user,
     )
     sequence = store.next_sequence(stack.backend.state().resources)
     replaced = {path: value(history.infrastructure, path) for path in change}

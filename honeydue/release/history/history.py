@@ -24,6 +24,8 @@ from honeydue.config.models.settings import Settings
 from honeydue.errors import Cause
 from honeydue.health.requests import Counts
 from honeydue.health.urls import LOGIN_HEADER
+from honeydue.local import git
+from honeydue.local.local_files import clone_id
 from honeydue.release.history.release import Release, Stored
 from honeydue.release.history.switch import Progress
 
@@ -58,6 +60,10 @@ class Revision(Stored):
     number: int
     time: str
     user: str
+    clone: str = ""
+    repository: str = ""
+    uncommitted: bool | None = None
+    """`Origin` describes these three. Versions before 3.4 did not store them."""
     directory: str = ""
     """The clone whose stack file was deployed. Empty if the run did not deploy the whole file."""
     action: Action
@@ -135,12 +141,39 @@ class Origin(NamedTuple):
 
     user: str = ""
     directory: str = ""
+    clone: str = ""
+    """Identifies the clone. The hostname cannot, because a Mac's depends on its network."""
+    repository: str = ""
+    """This repository's commit. Empty if git cannot tell."""
+    uncommitted: bool | None = None
+    """Whether anything but a stack file has uncommitted changes. None if git cannot tell."""
 
     @staticmethod
     def of(project: Path) -> Origin:
-        # A CI runner makes a new clone for each job, and all of them are up to date.
-        directory = CI if os.environ.get("GITHUB_ACTIONS") else str(project)
-        return Origin(f"{getpass.getuser()}@{socket.gethostname()}", directory)
+        code = git.describe(project)
+        if os.environ.get("GITHUB_ACTIONS"):  # Each job has a new clone of the current main.
+            actor = os.environ.get("GITHUB_TRIGGERING_ACTOR") or os.environ.get("GITHUB_ACTOR")
+            return Origin(f"{actor or getpass.getuser()}@{CI}", CI, CI, *code)
+        user = f"{getpass.getuser()}@{socket.gethostname()}"
+        return Origin(user, str(project), clone_id(project), *code)
+
+    def revision(self, **fields: Any) -> Revision:
+        """Return a new `pending` revision that was made in this clone."""
+        return Revision(
+            status="pending",
+            user=self.user,
+            clone=self.clone,
+            repository=self.repository,
+            uncommitted=self.uncommitted,
+            **fields,
+        )
+
+    def has_made(self, revision: Revision) -> bool:
+        if self.clone and revision.clone:
+            return self.clone == revision.clone
+        if self.directory == CI:
+            return revision.directory == CI
+        return revision.user == self.user and revision.directory in ("", self.directory)
 
 
 def timestamp() -> str:

@@ -165,7 +165,7 @@ def missed_changes(
     """
     deployed = history.config
     for revision in reversed(history.revisions):
-        is_own = revision.user == origin.user and revision.directory in ("", origin.directory)
+        is_own = origin.has_made(revision)
         if is_own and revision.directory and revision.has_succeeded:
             return
         names = [

@@ -319,13 +319,11 @@ class Plan:
     def started(self, failing_now: Sequence[str], time: str) -> History:
         """Return the release history with a new `pending` revision for this Pulumi run."""
         action = self.operation.action
-        revision = Revision(
+        revision = self.origin.revision(
             number=self.history.next_number,
             time=time,
-            user=self.origin.user,
             directory="" if self.target else self.origin.directory,
             action="infrastructure" if action == "deploy" and not self.deploys else action,
-            status="pending",
             phase="infrastructure",
             commit="" if action == "deploy" else self.release.commit,
             changed=tuple(map(changes.short_name, self.changes)),
@@ -357,12 +355,10 @@ class Plan:
         Such a run may have applied any of the changed infrastructure settings.
         """
         paths = [path for path in self.changes if not release_settings.is_release_setting(path)]
-        revision = Revision(
+        revision = self.origin.revision(
             number=self.history.next_number,
             time=time,
-            user=self.origin.user,
             action="targeted",
-            status="pending",
             changed=tuple(map(changes.short_name, paths)),
         )
         return self.history.appended(revision).succeeded()
