@@ -1,4 +1,4 @@
-"""Tests what happens between clones: who has made a revision, conflicts, and a killed job."""
+"""Tests what happens between clones: who has made a revision, and conflicts."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from hypothesis import strategies
 from honeydue.diagnostics.diagnosis import Kind
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import DangerKind, dangers
-from honeydue.release.planning.next_steps import WAIT_FOR_HETZNER, Track
+from honeydue.release.planning.next_steps import WAIT_FOR_HETZNER, Track, render_tracks
 from honeydue.release.planning.summary import summarize
 from tests.support import sampling
 from tests.support import world as simulation
@@ -616,3 +616,21 @@ def test_the_invariants_hold_for_three_events() -> None:
 @hypothesis.given(strategies.lists(strategies.sampled_from(list(MORE)), min_size=3, max_size=10))
 def test_the_invariants_hold_for_longer_sequences(names: list[str]) -> None:
     play(names)
+
+
+@pytest.mark.sampled
+def test_all_advice_for_staging_names_it() -> None:
+    """Invariant 31. A command in backticks is only mentioned, and not meant to be pasted."""
+    commands = []
+    for names in sampling.cases(list(product(MORE, EVENTS)), 30):
+        world = _first_world().copy()
+        world.stack = "staging"
+        for name in names:
+            MORE[name](world)
+            with simulation.Clone(world).in_advice():
+                text = render_tracks(world.tracks())
+            text += "\n" + (world.last.text if world.last else "")
+            assert "Production" not in text, names
+            commands += re.findall(r"(?:\S+ )?(?<![`\w])(?:ops|pulumi|kubectl) [-a-z][^&\n]*", text)
+    assert len(commands) > 10
+    assert [command for command in commands if "staging" not in command] == []

@@ -7,8 +7,9 @@ from werkzeug.wrappers import Response
 
 from honeydue.cloudflare.zone_plan import zone_settings
 from tests.support import sample
-from tests.support.fake_production import CLOUDFLARE, HOST, FakeProduction
+from tests.support.fake_production import CLOUDFLARE, CONFIG, HOST, FakeProduction
 from tests.support.fake_pulumi import resource
+from tests.support.releases import settings_of
 
 ZONE = f"/client/v4/zones/{sample.CONFIG['dns']['zoneId']}"
 SETTING = "cloudflare:index/zoneSetting:ZoneSetting"
@@ -17,7 +18,7 @@ SETTING = "cloudflare:index/zoneSetting:ZoneSetting"
 def set_zone(prod: FakeProduction, **changed: str) -> None:
     """Give Cloudflare and the state these settings, as an update or a refresh would leave them."""
     prod.pulumi.forget(SETTING)
-    for name, value in (zone_settings(sample.settings().dns, shared=False) | changed).items():
+    for name, value in (zone_settings(settings_of(CONFIG).dns, shared=False) | changed).items():
         prod.clouds.request("PATCH", f"{ZONE}/settings/{name}", value=value)
         inputs = {"settingId": name, "value": value}
         prod.pulumi.resources.append(resource(SETTING, name, inputs, id=name))

@@ -11,7 +11,13 @@ import copy
 import io
 import shlex
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from contextlib import (
+    AbstractContextManager,
+    contextmanager,
+    nullcontext,
+    redirect_stderr,
+    redirect_stdout,
+)
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cache
@@ -145,6 +151,7 @@ class World:
     """The commits whose api has begun to fail after its deploy."""
     observers: list[Callable[[World, Run], None]] = field(default_factory=list)
     """Each is called before an update takes effect."""
+    stack: str = "prod"
     clone: str = "laptop"
     words: list[str] = field(default_factory=list)
 
@@ -363,8 +370,8 @@ class Clone(Stack):
     """The stack, as the world's current clone sees it."""
 
     def __init__(self, world: World, settings: _Settings | None = None) -> None:
-        self.world, self.name, self.named, self.changes = world, "prod", False, []
-        self.folder, self.full_name = Path(world.clone), "prod"
+        self.world, self.name, self.named, self.changes = world, world.stack, False, []
+        self.folder, self.full_name = Path(world.clone), world.stack
         self.settings = settings or _Settings(world.files, world.clone)
         self.backend: Any = _Anything(state=State, url=str)
         self.engine: Any = _Anything(up=self._up, warnings=[], log="")
@@ -381,9 +388,8 @@ class Clone(Stack):
         draft.changes = self.changes
         yield draft
 
-    @contextmanager
-    def in_advice(self) -> Iterator[None]:
-        yield
+    def in_advice(self) -> AbstractContextManager[None]:
+        return nullcontext() if self.name == "prod" else super().in_advice()
 
     def history(self) -> History:
         return self.world.history
@@ -448,7 +454,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in (
         *("commands.repair.complete_state", "commands.repair.break_locks"),
         *("commands.repair.refuse_during_maintenance", "release.restore.save_file"),
-        *("release.apply.break_cluster_lock", "release.apply.break_pulumi_lock"),
+        "release.apply.break_locks",
         *("rebuild.steps.break_cluster_lock", "rebuild.steps.break_pulumi_lock"),
         *("rebuild.steps.complete_state", "rebuild.steps.DiscardCluster.run"),
         *("rebuild.steps.remove_lost_node", "vendors.dns.note_parked"),
@@ -473,6 +479,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "ops.vendors.images.parse": lambda _, config: settings_of(config),
         "honeydue.clients.registry.Credentials.has": _has_image,
         "ops.commands.rollback.Cloudflare": lambda *_, **__: _Anything(),
+        "honeydue.cloudflare.check_zone.Cloudflare": lambda *_, **__: _Anything(),
         "ops.release.advice.diagnose": lambda _: _current[0].pod_findings(),
         "ops.release.apply.traffic.read": lambda *_: _Anything(requests=[]),
         "honeydue.release.verification.smoke_test.check_urls": lambda *_, **__: [],

@@ -25,6 +25,16 @@ def test_lock_of_a_dead_process_is_ignored(prod: FakeProduction) -> None:
     assert current(prod.cluster) is None
 
 
+def test_a_deploy_removes_the_locks_of_a_job_that_was_killed_before_its_revision(
+    prod: FakeProduction,
+) -> None:
+    prod.pulumi.lock = "runner@elsewhere (pid 4194305)"
+    prod.refuses("deploy --settings-only --yes", "--break-lock")
+    prod.pulumi.lock = f"runner@{socket.gethostname()} (pid 4194305)"
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert not prod.pulumi.lock
+
+
 def test_only_one_of_two_commands_acquires_the_lock(prod: FakeProduction) -> None:
     with acquire_lock(prod.stack, "one"):
         prod.refuses("nodes restart --yes", "one, by")
