@@ -89,10 +89,11 @@ class Stack:
         try:
             self.settings.written()
         except ConflictError:
-            intended = None
+            number = None
             with suppress(OpsError):
-                intended = self.history().intended
-            raise ConflictError(self.settings.file, intended.number if intended else None) from None
+                if intended := self.history().intended:
+                    number = intended.number if intended.has_succeeded else intended.rollback_to
+            raise ConflictError(self.settings.file, number) from None
         with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
             pool.submit(self.backend.state)
             self.settings.decrypted()

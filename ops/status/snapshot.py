@@ -124,7 +124,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     snapshot.objects = _read_objects(cluster)
     own = list(filter(in_app_namespace, snapshot.objects.deployments))
     history = snapshot.history.with_newest_in_cluster(rollout.newest_revision(own))
-    history = history.with_live(rollout.live_revisions(own))
+    history = history.with_live(rollout.live_revisions(own).values())
     snapshot.history = history.with_switch(switch.read(cluster))
     snapshot.operation = current(cluster)
     try:

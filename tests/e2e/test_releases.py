@@ -125,8 +125,10 @@ def test_a_rollback_needs_no_vendor_no_docker_and_no_valid_stack_file(operator: 
 
 def test_the_audit_needs_no_passphrase(operator: Operator) -> None:
     outputs = [audit(operator, block) for block in audit_commands()]
-    _, _, releases, running, ports, people, certificates, plaintext = outputs
-    assert f"api\t{operator.settings()['honeydue:release']}\t{api_image(operator)}" in running
+    _, _, running, releases, ports, firewall, people, certificates, plaintext = outputs
+    commit, digest = operator.settings()["honeydue:release"], api_image(operator).partition("@")[2]
+    assert re.search(rf"api\t{commit}\trevision \d+\t{digest}", running)
+    assert firewall.startswith("last changed 20")
     deploy = r"\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tbackup \w{8}\tmigration"
     assert re.search(deploy, releases)
     assert re.search(r"rollback\t.*to revision \d", releases)
@@ -173,6 +175,7 @@ def test_a_canary_that_fails_behind_the_login_is_rejected_although_nobody_is_onl
     set_commit(operator, "api", "fails-logged-in")
     assert f"it does not respond to {LOGIN_PATH}" in fails(operator, HONEYDUE_NO_BACKUP="1")
     assert templates(operator) == pods
+    assert operator.revisions()[-1]["commit"] not in audit(operator, audit_commands()[2])
     user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
 
 

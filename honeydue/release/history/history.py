@@ -9,7 +9,7 @@ from __future__ import annotations
 import getpass
 import os
 import socket
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
@@ -101,6 +101,10 @@ class Revision(Stored):
     verification: str = ""
     went_live: bool = False
     """True if this deploy did not succeed, but at least one service finished its rollout."""
+    rolled_out: tuple[str, ...] = ()
+    """For the audit: the services that this deploy has rolled out, although it did not succeed."""
+    rolling_out: tuple[str, ...] = ()
+    """The services whose rollout was under way when it failed. Kubernetes continues those."""
     phase: Phase | None = None
     """Where the run failed. If it was interrupted: the last phase that it recorded."""
     cause: Cause | None = None
@@ -461,6 +465,17 @@ class History(Stored):
         """
         unfinished = {revision.number for revision in self.unfinished_deploys}
         return self._updated(unfinished.intersection(numbers), went_live=True)
+
+    def with_rolled_out(self, revisions: Mapping[str, int]) -> History:
+        """Return a copy in which unfinished deploys list the services that are at their number."""
+        history = self
+        for run in self.unfinished_deploys:
+            names = {
+                *run.rolled_out,
+                *(name for name in revisions if revisions[name] == run.number),
+            }
+            history = history._updated([run.number], rolled_out=tuple(sorted(names)))
+        return history
 
     def failed(self, reason: str, cause: Cause, **details: Any) -> History:
         return self.with_results(status="failed", notes=(reason,), cause=cause, **details)

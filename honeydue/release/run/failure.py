@@ -23,7 +23,8 @@ def recording_failure(
         yield
     except OpsError as error:
         if rollouts:
-            revision.note_live(rollout.live_revisions(rollouts.finished))
+            revision.note_live(rollout.live_revisions(rollouts.finished).values())
+            revision.note_rollouts(rollouts.complete, rollouts.under_way)
         with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
             revision.record_failure(error)
         what = error.what

@@ -52,15 +52,17 @@ class Recorder:
         self._time = timestamp()
         self._has_ended = False
 
-    def record_start(self, failing_urls: Sequence[str], required_logins: Sequence[str]) -> None:
-        """Save the pending revision.
+    def record_start(
+        self, failing_urls: Sequence[str], required_logins: Sequence[str], live: Mapping[str, int]
+    ) -> None:
+        """Save the pending revision, and the services that are `live` at an unfinished one.
 
         Pulumi does not tell a program about `--target`, but then skips the revision's Stash. Such a
         run is recorded at once. One without a revision has no changed setting to skip.
         """
         if not self._plan.has_revision:
             return
-        started = self._plan.started(failing_urls, self._time)
+        started = self._plan.started(failing_urls, self._time).with_rolled_out(live)
         self.history = started.with_results(required_logins=tuple(required_logins))
         if not self._wait(self._store.save("revision-started", self.history)):
             self.is_targeted = True
@@ -82,6 +84,13 @@ class Recorder:
 
     def note_live(self, numbers: Collection[int]) -> None:
         self.history = self.history.with_live(numbers)
+
+    def note_rollouts(self, complete: Sequence[str], under_way: Sequence[str]) -> None:
+        """Note how far the services have got in a deploy that has failed."""
+        if self._plan.deploys and not self._has_ended:
+            self.history = self.history.with_results(
+                rolled_out=tuple(complete), rolling_out=tuple(under_way)
+            )
 
     def record_success(self, built: Plan, rollouts: dict[str, list[str]], results: Results) -> None:
         if not self._plan.deploys and not built.release.is_like(self._plan.release):

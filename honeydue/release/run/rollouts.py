@@ -33,6 +33,9 @@ class Rollouts:
         self.drift = drift
         self.verification = verification
         self.finished: list[Deployment] = []
+        self.complete: list[str] = []
+        """The names of `finished`, and of the updated workloads that needed no rollout."""
+        self._started: list[str] = []
         self._run = run
         self._declared = declared
         self._cluster = cluster
@@ -44,6 +47,12 @@ class Rollouts:
         """The `rollout.identity` of each finished rollout."""
         return {name_of(live): rollout.identity(live) for live in self.finished}
 
+    @property
+    def under_way(self) -> list[str]:
+        """The workloads that may have both old and new pods."""
+        ended = {*self.complete, *self.verification.removed_canaries}
+        return [name for name in self._started if name not in ended]
+
     def start(self, service: Service) -> None:
         """Let Pulumi update a service's workload. This does not wait for its new pods."""
         if service.replicas and service.name not in self._run.move.stopped:
@@ -51,6 +60,7 @@ class Rollouts:
             self._stop_renamed_copies(service)
         if service.schedule:
             self._apply(service.name)
+            self.complete.append(service.name)
         else:
             self.start_deployment(service.name)
 
@@ -66,6 +76,8 @@ class Rollouts:
                 rollout.start_all_pods(self._cluster, live)
             self.verification.watch(name)
             self._running[name] = rollout.Watch(self._cluster, live, progress())
+        else:
+            self.complete.append(name)
 
     def test_canary(self, service: Service) -> None:
         """Pause a rollout that has just started at one new pod, and resume it if that pod works."""
@@ -92,6 +104,7 @@ class Rollouts:
             if rollout.is_rolled_out(live):
                 del self._running[name]
                 self.finished.append(live)
+                self.complete.append(name)
                 state = "rolled out" if filled(live.spec).replicas else "stopped"
                 self._report(f"{name} is {state}")
         self.verification.check()
@@ -107,6 +120,7 @@ class Rollouts:
         return any(name in self._running for name in names)
 
     def _apply(self, name: str) -> None:
+        self._started.append(name)
         workload = self._declared.stages.apply(Stage.WORKLOAD, name)
         # This is brief, and has no `check`: stopping here would let it roll out without a canary.
         self._declared.wait_for(workload)
