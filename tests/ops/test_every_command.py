@@ -384,4 +384,4 @@ def test_a_command_refuses_a_stack_that_is_older_than_the_previous_version(
 ) -> None:
     name_in_state = urn(f"honeydue:cloudflare:Dns${RECORD}", f"{HOST}-honeydue-1-aaaa")
     prod.pulumi.resources.append(resource(RECORD, "", urn=name_in_state))
-    prod.refuses(command_line(name, "--yes"), "upgrade it to 3.2.0 first")
+    prod.refuses(command_line(name, "--yes"), "finish a deploy with 3.3.0")

@@ -91,11 +91,11 @@ def parse(exported: str) -> State:
     Raises OpsError if the state is too old for this version of the program.
     """
     deployment = {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
-    if any(_is_too_old(entry["urn"]) for entry in deployment["resources"]):
+    if any(map(_is_too_old, deployment["resources"])):
         raise OpsError(
-            "this stack was last deployed by a version of this program that is older than 3.2.0. "
+            "this stack was last deployed by a version of this program that is older than 3.3.0. "
             "Nothing was changed",
-            'upgrade it to 3.2.0 first; see "Upgrading an older stack" in CHANGELOG.md',
+            'finish a deploy with 3.3.0 first; see "Upgrading an older stack" in CHANGELOG.md',
         )
     resources = sorted(deployment["resources"], key=lambda entry: entry["urn"])
     ours = [{"inputs": {}, "outputs": {}, **entry} for entry in resources if not is_ignored(entry)]
@@ -128,8 +128,13 @@ def describe(urn: str) -> str:
     return f"{types.rpartition(':')[2]} {name}"
 
 
-def _is_too_old(urn: str) -> bool:
-    """Return True for a node's AAAA record. The first deploy with version 3.2.0 deletes those."""
+def _is_too_old(entry: Entry) -> bool:
+    """Return True for something that no state has after a deploy with version 3.3.0."""
+    urn: str = entry["urn"]
+    if urn.endswith("pulumi:index:Stash::infrastructure"):
+        return "clientLimit" in json.loads(entry["outputs"]["input"]).get("honeydue:dns", ())
+    if "honeydue:cloudflare:Guard$" in urn:
+        return urn.endswith("::edge-client-limit")
     return "honeydue:cloudflare:Dns$" in urn and urn.endswith("-aaaa")
 
 
