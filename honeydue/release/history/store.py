@@ -22,7 +22,6 @@ from typing import Any, Final, Literal, get_args
 import pulumi
 
 from honeydue.clients.pulumi.internals import value_of
-from honeydue.cloudflare import client_limit
 from honeydue.config import changes, release_settings
 from honeydue.release.history.history import History, Revision
 from honeydue.release.history.release import Release
@@ -45,7 +44,6 @@ def read_history(resources: Entries) -> History:
         if part["sequence"] >= archive["sequence"]:
             history = _merged(history, part)
     infrastructure = json.loads(stored.get("infrastructure", "{}"))
-    infrastructure = changes.applied(infrastructure, {client_limit.SETTING: None})
     return history.model_copy(update={"infrastructure": infrastructure})
 
 

@@ -14,7 +14,6 @@ from honeydue import suggest
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.internals import all_config
 from honeydue.clients.pulumi.state import State
-from honeydue.cloudflare import client_limit
 from honeydue.cloudflare.check_zone import ZoneAccess, effects_on_other_stacks
 from honeydue.cloudflare.zone_plan import plan_zone, zone_settings
 from honeydue.config import changes, overrides, stacks
@@ -70,7 +69,6 @@ class Inputs:
         """
         history = store.read_history(previous.resources)
         infrastructure = history.infrastructure if operation.is_rollback else file
-        client_limit.require_removed(previous.resources, file)
         refuse_a_rename(previous.resources, stack, infrastructure)
         refuse_a_taint(previous.resources)
         if isinstance(operation, Restore):

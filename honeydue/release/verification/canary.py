@@ -19,7 +19,6 @@ from honeydue.clients.kubernetes.client import CLIENT_NAME, JSON_PATCH, NAME, pa
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.config.models.services import Service
-from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.diagnostics import traffic
 from honeydue.errors import PlatformError, UnreachableError
 from honeydue.health.comparison import Baseline, Trial
@@ -211,8 +210,6 @@ def _original_timing(cluster: Cluster, name: str) -> dict[str, int]:
     if not spec.minReadySeconds or spec.minReadySeconds < _YEAR:
         return {}
     deadline = filled(spec.progressDeadlineSeconds) - _YEAR
-    if spec.minReadySeconds == _YEAR and deadline == 1:  # Version 3.2 overwrote both values.
-        deadline = ROLLOUT_SECONDS
     return {"minReadySeconds": spec.minReadySeconds - _YEAR, "progressDeadlineSeconds": deadline}
 
 
