@@ -52,7 +52,7 @@ Phase = Literal["infrastructure", "backup", "migration", "rollout", "verificatio
 class Revision(Stored):
     """The history entry for one Pulumi run that changed production, such as a deploy.
 
-    It contains no secrets. docs/audit.md describes each field.
+    It contains no secrets. docs/reference/deploys.md describes each field.
     """
 
     model_config = ConfigDict(extra="allow")  # The audit keeps fields that older versions wrote.
