@@ -150,7 +150,7 @@ def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
 
 
 def merged(base: Any, patch: Any) -> Any:
-    """Apply a patch like `kubectl patch`: merge list items by `name`, and remove null fields.
+    """Apply a patch: merge list items by `name`, replace other lists, and remove null fields.
 
     `patch` has Kubernetes's field names, and `base` has the Python SDK's. Pulumi accepts both.
     No key is renamed, because the hashes of the result are stored, and name the migration Job.

@@ -399,9 +399,10 @@ class ServiceConfig(Section):
     patch: Annotated[
         dict[str, Any], Traits(extends="ignore", pre_deploy=True, cron=True, hashed=True)
     ] = {}
-    """Patch that is merged into the pod spec, as by `kubectl patch`. The main container is named
-    after the service, and `null` removes a field. A `healthcheck` command is the `exec` of its
-    `startupProbe`, `readinessProbe` and `livenessProbe`."""
+    """Patch that is merged into the pod spec. List items are merged by `name`. A list without
+    names is replaced, unlike with `kubectl patch`. The main container is named after the service,
+    and `null` removes a field. A `healthcheck` command is the `exec` of its `startupProbe`,
+    `readinessProbe` and `livenessProbe`."""
 
     @field_validator("secrets", mode="before")
     @classmethod

@@ -60,8 +60,9 @@ class Settings(Section):
     cloudflare_token: CloudflareToken
     """Cloudflare API token for the zone."""
     protect: Boolean = True
-    """Protects the stack from deletion. Set it to `false` and run `pulumi up` before
-    `pulumi destroy`."""
+    """Protects the servers, addresses and keys, and refuses a plain `pulumi destroy`. With
+    `--target`, or `--run-program --skip-preview`, a destroy still deletes DNS records and
+    workloads. To delete the stack, set this to `false` and run `pulumi up` first."""
     preset: Literal["honeydue"] | None = None
     """Enables the defaults and validation for honeyDue's variables, and allows egress to `DB_PORT`,
     `EMAIL_PORT` and Apple's push port 2197. It applies only if a service builds the stage `api`."""
