@@ -1,4 +1,4 @@
-"""A stack that still has the rate limit of version 3.2 is refused, because a run would delete it."""
+"""A stack that has the rate limit of version 3.2 is refused, because a run would delete it."""
 
 from __future__ import annotations
 

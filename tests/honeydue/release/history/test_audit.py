@@ -45,7 +45,7 @@ class Audited:
             return vendor(resource)
 
         self.cluster.behaviours = behaviours
-        changes = config("release", commit), env("EMAIL_HOST", f"{commit}.example.com")
+        changes = config("release", commit), env("EMAIL_HOST", f"{commit}.provider.net")
         before = list(self.state.values())
         rerun(
             self._monkeypatch,
