@@ -214,7 +214,8 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
     with unreachable(operator, "Hetzner"):
         user.soon(lambda: user.statuses(30, path="/api/tasks/") == {500})
         status = output_of(operator, *OPS, "status", code=1)
-        assert re.findall(r"(?m)^ +fix +(.*)", status)[:2] == ["ops rebuild", "ops rollback"]
+        fixes = re.findall(r"(?m)^ +fix +(.*)", status)[:2]
+        assert fixes == [f"PULUMI_STACK=rehearsal ops {verb}" for verb in ("rebuild", "rollback")]
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
         output_of(operator, *OPS, "rollback", "--yes")
     assert set(operator.nodes_in_dns()) == set(NODES) - {node}

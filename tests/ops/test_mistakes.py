@@ -86,8 +86,8 @@ def test_a_misspelled_stack_is_reported(prod: FakeProduction) -> None:
     prod.refuses("repair --stack prd", "there is no stack prd")
 
 
-def test_a_merge_conflict_in_the_stack_file_is_reported(prod: FakeProduction) -> None:
-    prod.file.write_text(f"{prod.file.read_text()}\n<<<<<<< HEAD\n")
+def test_a_syntax_error_in_the_stack_file_is_reported(prod: FakeProduction) -> None:
+    prod.file.write_text(f"{prod.file.read_text()}\nconfig: [\n")
     prod.refuses("status", "is not valid YAML")
 
 

@@ -18,7 +18,7 @@ def exported(parent: str, name: str) -> str:
 
 
 def test_a_stack_that_is_older_than_the_previous_version_is_refused() -> None:
-    with pytest.raises(OpsError, match=r"older than 3\.2\.0"):
+    with pytest.raises(OpsError, match=r"older than 3\.3\.0"):
         state.parse(exported("honeydue:cloudflare:Dns$", "example.com-honeydue-1-aaaa"))
 
 

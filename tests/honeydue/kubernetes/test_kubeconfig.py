@@ -40,7 +40,7 @@ def test_each_kubeconfig_has_its_own_bound_group() -> None:
         for whose, end in (("adminK", ""), ("k", "-operator"), ("k", "-anna"))
     ]
     users = [yaml.safe_load(text)["users"][0] for text in texts]
-    assert [user["name"] for user in users] == ["system:admin", "operator", "anna"]
+    assert [user["name"] for user in users] == ["system:admin", "honeydue-prod", "honeydue-prod"]
     assert yaml.safe_load(texts[2])["contexts"][0]["context"]["namespace"] == "honeydue"
     assert len({user["user"]["client-key-data"] for user in users}) == 3
     after = authorized_groups(with_people(operator=1, anna=3))

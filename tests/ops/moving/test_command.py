@@ -477,7 +477,8 @@ def test_a_move_from_a_lost_cluster_succeeds_and_says_what_stayed_there(
 ) -> None:
     assert prod.ops("move --back --yes") == 0
     replies = {"unmoved.myhoneydue.com/": [200, []]}
-    moved.new.objects["configmaps"][move_state.PROGRESS]["data"]["replies"] = json.dumps(replies)
+    progress = prod.cluster.others[f"configmaps/{move_state.PROGRESS}"]
+    progress["data"]["replies"] = json.dumps(replies)
     prod.network.apps["unmoved.myhoneydue.com"] = Response(status=522)
     moved.old.lose()
     assert prod.ops("move --old-is-lost --yes") == 0

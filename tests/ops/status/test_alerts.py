@@ -41,7 +41,7 @@ def warnings(prod: FakeProduction) -> list[str]:
 
 
 def test_a_dead_heartbeat_is_a_warning(prod: FakeProduction) -> None:
-    inspect = f"kubectl -n {HEARTBEAT} describe pods"
+    inspect = f"kubectl --user honeydue-prod -n {HEARTBEAT} describe pods"
     deploy_alerts(prod)
     assert warnings(prod) == [inspect], "it has never finished a round"
 
