@@ -33,17 +33,17 @@ _ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
 
 
 class ConflictError(OpsError):
-    """The stack file has git's conflict markers. `revision` is the one that should be running."""
+    """The stack file has conflict markers. The command `rewrite` puts the release into the file."""
 
-    def __init__(self, file: Path, revision: int | None = None) -> None:
-        fix = "edit the file so that it has one side of each conflict, and commit it"
-        if revision:
-            checkout = suggest.git(f"checkout origin/main -- {file.name}")
-            fix = (
-                "take main's file, and write the running release into it. Then commit and push:\n"
-                f"       {checkout} && {suggest.ops(f'rollback {revision}')}\n"
-                f"       Or, to keep other changes, {fix}"
-            )
+    def __init__(self, file: Path, rewrite: str = "") -> None:
+        fix = (
+            "delete one side of each conflict. Or take main's file, which discards your unpushed "
+            "edits, even deployed ones such as the firewall's:\n"
+            f"         {suggest.git(f'checkout origin/main -- {file.name}')}"
+        )
+        if rewrite:
+            fix += "\n       Then write the release that should run into it, and commit and push:"
+            fix += f"\n         {rewrite}"
         super().__init__(f"{file.name} has conflict markers from git", fix)
 
 

@@ -89,14 +89,19 @@ class Stack:
         try:
             self.settings.written()
         except ConflictError:
-            number = None
-            with suppress(OpsError):
-                if intended := self.history().intended:
-                    number = intended.number if intended.has_succeeded else intended.rollback_to
-            raise ConflictError(self.settings.file, number) from None
+            raise ConflictError(self.settings.file, self._command_to_rewrite_the_file()) from None
         with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
             pool.submit(self.backend.state)
             self.settings.decrypted()
+
+    def _command_to_rewrite_the_file(self) -> str:
+        """Return the rollback to the intended release, or "" if there is none."""
+        with suppress(OpsError):
+            history = self.history()
+            if history.deployed:
+                number = None if history.unfinished_deploys else str(history.deployed.number)
+                return suggest.ops("rollback", number)
+        return ""
 
     def outputs(self) -> Mapping[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""

@@ -49,7 +49,7 @@ def test_the_advice_for_conflict_markers_writes_the_running_release(
     prod.file.write_text("config:\n<<<<<<< upstream\n  a: 1\n=======\n  a: 2\n>>>>>>> stash\n")
 
     prod.ops(command)
-    ((checkout, rollback),) = re.findall("git (-C .*) && ops (.*)", prod.output)
+    ((checkout, rollback),) = re.findall(r"git (-C .*)\n.*\n +ops (.*)", prod.output)
     git(prod.folder, checkout)
     assert prod.ops(f"{rollback} --yes") == 0
     assert program.running() == running
