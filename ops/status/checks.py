@@ -218,14 +218,20 @@ def _ssl_mode(snapshot: Snapshot) -> Iterator[Line]:
     dns = snapshot.history.config.get("honeydue:dns")
     if not dns or not any(result.error for result in snapshot.url_results):
         return
+    zone = snapshot.stack.settings.cloudflare(optional=True)
     with suppress(OpsError):  # The check of the records reports that.
-        mode = snapshot.stack.settings.cloudflare(optional=True).setting("ssl")
-        if cause := wrong_mode(dns.get("ssl", DEFAULT_SSL), mode):
-            finding = Finding("the zone", "wrong SSL mode", "", cause, "", kind=Kind.DRIFT)
-            if not snapshot.state.entries(":ZoneSetting"):  # Another stack owns the mode.
-                fix = f"{adopting_the_mode(mode)} && {suggest.ops('deploy --settings-only')}"
-                finding = replace(finding, fix=fix, kind=Kind.STATE)
-            yield finding
+        mode = zone.setting("ssl")
+        if not (cause := wrong_mode(dns.get("ssl", DEFAULT_SSL), mode)):
+            return
+        steps = [adopting_the_mode(mode), suggest.ops("deploy --settings-only")]
+        if snapshot.state.entries(":ZoneSetting"):
+            production = stacks.PRODUCTION
+            if snapshot.stack.name == production or not zone.records_of_stack(production):
+                yield Finding("the zone", "wrong SSL mode", "", cause, "", kind=Kind.DRIFT)
+                return
+            # A repair would change the mode under production.
+            steps.insert(0, suggest.pulumi("config set --path honeydue:dns.manageZone false"))
+        yield Finding("the zone", "wrong SSL mode", "", cause, " && ".join(steps), kind=Kind.STATE)
 
 
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:

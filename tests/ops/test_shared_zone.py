@@ -44,7 +44,7 @@ def test_a_new_mode_is_dangerous_if_the_zone_cannot_be_read(prod: FakeProduction
     set_zone(prod)
     prod.edit({"honeydue:dns.ssl": "flexible"})
     prod.network.apps[CLOUDFLARE] = Response(status=429)
-    prod.refuses("deploy --settings-only --yes", "DANGER: the zone's SSL mode may change")
+    prod.refuses("deploy --settings-only --yes", "DANGER: the zone's settings may change")
 
 
 def test_a_setting_that_the_stack_has_never_applied_is_dangerous(prod: FakeProduction) -> None:
@@ -70,3 +70,14 @@ def test_status_reports_a_mode_that_cannot_work(prod: FakeProduction, owns: bool
     prod.network.apps[HOST] = Response(status=404)
     (finding,) = (found for found in prod.findings() if found["about"] == "the zone")
     assert fix in finding["fix"]
+
+
+def test_status_never_advises_another_stack_to_repair_productions_zone(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    set_zone(prod, ssl="flexible")
+    prod.network.apps[HOST] = Response(status=404)
+    prod.network.apps[HOST.replace("api", "api-staging")] = Response(status=404)
+    prod.file.with_name("Pulumi.staging.yaml").write_text(prod.file.read_text())
+    monkeypatch.setenv("PULUMI_STACK", "staging")
+    assert "manageZone false" in prod.findings()[0]["fix"]

@@ -86,7 +86,7 @@ def dangers(plan: Plan) -> list[Danger]:
 
 
 def _shared_zone(plan: Plan) -> Iterator[Danger]:
-    alternative = None
+    alternative = Step("to leave the zone as it is, undo your edit of honeydue:dns")
     if plan.settings.stack != stacks.PRODUCTION:
         alternative = Step(
             "to leave the zone's settings to production, undo any edit of dns.ssl, and run",

@@ -22,7 +22,6 @@ from honeydue.config.commits import is_among, is_same
 from honeydue.config.loading import checks, parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields
 from honeydue.config.models.base import INHERITED
-from honeydue.config.models.dns import DEFAULT_SSL
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation, Restore, with_skips
 from honeydue.errors import OpsError
@@ -106,21 +105,19 @@ def _zone_effects(inputs: Inputs) -> list[str]:
     if zone.is_offline:
         return []
     wanted = zone_settings(settings.dns, shared=bool(settings.move))
-    new = {name: value for name, value in wanted.items() if zone.settings.get(name) != value}
-    # After a refresh, the state has Cloudflare's values. Putting ours back is a repair.
-    mode = changes.value(history.infrastructure, "honeydue:dns.ssl") or DEFAULT_SSL
-    has_new_mode = mode != settings.dns.ssl or any(
-        "dns.ssl" in run.changed for run in history.unfinished_runs
-    )
-    for name in zone.settings:
-        if name != "ssl" or not has_new_mode:
-            new.pop(name, None)
+    edited = {*map(changes.short_name, changes.difference(history.infrastructure, settings.config))}
+    edited.update(*(run.changed for run in history.unfinished_runs))
+    is_edited = bool(edited & {"dns", "dns.ssl", "dns.manageZone", "dns.zoneId"})
+    if is_edited:
+        new = {name: value for name, value in wanted.items() if zone.settings.get(name) != value}
+    else:  # Another value in the state comes from a refresh, so putting ours back is a repair.
+        new = {name: value for name, value in wanted.items() if name not in zone.settings}
     access = ZoneAccess(settings.cloudflare_token.get_secret_value(), settings.dns.zone_id)
     try:
         return effects_on_other_stacks(access, settings.stack, new)
     except OpsError as error:
-        unchecked = f"the zone's SSL mode may change for other stacks too: {error.what}"
-        return [unchecked] if has_new_mode else []
+        unchecked = f"the zone's settings may change for other stacks too: {error.what}"
+        return [unchecked] if is_edited else []
 
 
 def _older_commits(plan: Plan, project: Path) -> list[str]:
