@@ -1,7 +1,7 @@
 """The release history: an append-only list of revisions, one per Pulumi run that changed something.
 
 This is plain data. store.py keeps it in Pulumi's state. "The history" in
-docs/book/09-deploying.md defines the words deployed, unfinished, live, target and intended.
+docs/reference/deploys.md defines the words deployed, unfinished, live, target and intended.
 """
 
 from __future__ import annotations
@@ -304,7 +304,9 @@ class History(Stored):
         For an unfinished rollback, this is the rollback's own revision, and not its target.
         """
         rollbacks = (run for run in reversed(self.unfinished_deploys) if run.action == "rollback")
-        return next((run for run in rollbacks if run.release not in self.failures), self.deployed)
+        # A rejected login may be the token's fault, so it does not cancel the operator's choice.
+        unable = {key for key, run in self.failures.items() if not run.failed_login}
+        return next((run for run in rollbacks if run.release not in unable), self.deployed)
 
     @property
     def intended_release(self) -> Release | None:

@@ -286,7 +286,9 @@ class Plan:
 
     def required_logins(self, accepted_now: Collection[str]) -> set[str]:
         """Return the URLs at which a rejected login fails this run, instead of being a warning."""
-        if self.operation.no_verify or self.is_switch:  # A token may be newer than the backup.
+        if self.is_switch:  # The token may be newer than the backup.
+            return set()
+        if self.operation.no_verify and not self.target:  # The operator accepts the rejection.
             return set()
         if self.verify_seconds and self._is_new_release:
             return self.history.required_logins.union(accepted_now)

@@ -183,3 +183,13 @@ def test_a_malformed_stack_file_does_not_prevent_advice(section: str) -> None:
     redis = finding(Kind.POD, "redis", "the fix", change={"honeydue:redis.memory": "1Gi"})
     for cause in (redis, finding(Kind.DRIFT), finding(Kind.SERVER)):
         assert advice(after({}), cause, file=file)
+
+
+def test_a_rejected_login_neither_cancels_a_rollback_nor_is_waived_by_one() -> None:
+    production = after({}, B)
+    failed = production.run(production.plan_rollback(), "fails").history
+    history = failed.with_results(failed_login=True, required_logins=("url",))
+    repair = replace(production, history=history).plan_restore("repair", history.config)
+    assert repair.release.commit == "aaaaaaa"
+    unverified = repair.operation.model_copy(update={"no_verify": True})
+    assert replace(repair, operation=unverified).required_logins([]) == {"url"}
