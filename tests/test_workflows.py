@@ -67,16 +67,17 @@ def test_third_party_actions_are_pinned_by_commit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("where", "author", "deployed"),
+    ("where", "author", "consent", "deployed"),
     [
-        ("origin", "deploy", "second"),  # This run has waited for another.
-        ("origin", "anna", None),  # Re-run
-        ("checkout", "anna", None),  # another branch
-        ("checkout", "deploy", None),
+        ("origin", "deploy", "false", "second"),  # This run has waited for another.
+        ("origin", "deploy", "true", None),
+        ("origin", "anna", "false", None),  # Re-run
+        ("checkout", "anna", "false", None),  # another branch
+        ("checkout", "deploy", "false", None),
     ],
 )
 def test_only_the_current_main_is_deployed(
-    tmp_path: Path, where: str, author: str, deployed: str | None
+    tmp_path: Path, where: str, author: str, consent: str, deployed: str | None
 ) -> None:
     workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
     assert workflow["concurrency"]["cancel-in-progress"] is False
@@ -91,7 +92,8 @@ def test_only_the_current_main_is_deployed(
         {workflow["jobs"]["deploy"]["steps"][1]["run"]}
         git log -1 --format=%s
     """
-    assert run_step(script, tmp_path, {"PATH": os.environ["PATH"]}) == (0 if deployed else 1)
+    runner = {"PATH": os.environ["PATH"], "ALLOW_DANGER": consent}
+    assert run_step(script, tmp_path, runner) == (0 if deployed else 1)
     assert (deployed or "nothing was deployed") in (tmp_path / "output").read_text()
 
 

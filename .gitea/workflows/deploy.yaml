@@ -39,10 +39,14 @@ jobs:
       - name: require the current main
         # The previous run may have committed its release while this one waited. Nobody has approved
         # any other new commit, and an old one, which Re-run checks out, would revert settings.
+        # Consent to a DANGER holds only for the release that was running when it was given.
         if: github.event_name == 'workflow_dispatch'
+        env:
+          ALLOW_DANGER: ${{ inputs.allow_danger }}
         run: |
           git fetch --quiet origin main
-          if [ "$(git log --format=%ae HEAD...FETCH_HEAD | sort -u)" = deploy@localhost ]; then
+          authors=$(git log --format=%ae HEAD...FETCH_HEAD | sort -u)
+          if [ "$authors" = deploy@localhost ] && [ "$ALLOW_DANGER" != true ]; then
             git merge --quiet --ff-only FETCH_HEAD
           fi
           if [ "$(git rev-parse HEAD)" != "$(git rev-parse FETCH_HEAD)" ]; then
