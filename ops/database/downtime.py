@@ -19,9 +19,11 @@ from honeydue.clients.kubernetes.client import NAME, NAMESPACE, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import (
+    filled,
     is_terminating,
     is_true,
     label,
+    metadata,
     name_of,
     node_of,
 )
@@ -83,6 +85,22 @@ def _pods_of(cluster: Cluster, names: Collection[str]) -> list[Pod]:
             + suggest.kubectl(f"delete pod --force {' '.join(map(name_of, stranded))}"),
         )
     return pods
+
+
+def wait_for_earlier_pods(cluster: Cluster, report: Report) -> None:
+    """Wait for the pods that an earlier deploy is still stopping, which nothing can hasten."""
+    names = list(map(name_of, _workloads(cluster)))
+
+    def still_stopping() -> list[str]:
+        pods = map(metadata, _pods_of(cluster, names))
+        slow = [pod for pod in pods if (pod.deletionGracePeriodSeconds or 0) > GRACE_SECONDS]
+        if not slow:
+            return []
+        last = max(slow, key=lambda pod: filled(pod.deletionTimestamp))
+        deadline = f"{last.deletionTimestamp:%H:%M:%S} UTC"
+        return [f"before the downtime, the old pod {last.name} must exit, by {deadline}"]
+
+    wait_until(still_stopping, math.inf, report)
 
 
 def stop_services(cluster: Cluster, report: Report) -> None:

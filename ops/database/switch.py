@@ -57,6 +57,7 @@ def run_switch(
         with apply.locked(stack, "database switch", observed):
             clock = Clock()
             if not is_deployed:
+                downtime.wait_for_earlier_pods(cluster, clock.say_once)
                 _prepare(draft, observed, plan)
                 switch.write(cluster, progress)
                 stack.changes.append("the services")

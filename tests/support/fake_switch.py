@@ -95,21 +95,22 @@ class Damaged:
                 self._note("record")
             return response
         if (request.method, kind) == ("DELETE", "pods") and "-run-" not in name:
-            self._terminate(name, json.loads(request.content).get("gracePeriodSeconds", 660))
+            self.terminate(name, json.loads(request.content).get("gracePeriodSeconds", 660))
             return httpx2.Response(200, json={})
         response = self.cluster._respond(request)
         if (request.method, kind) == ("PATCH", "deployments"):
-            self._terminate(f"{name}-1", 660)
+            self.terminate(f"{name}-1", 660)
             self._note("scale")
         return response
 
-    def _terminate(self, name: str, seconds: int) -> None:
+    def terminate(self, name: str, seconds: int) -> None:
         """Remove a pod after its first grace period. Like a kubelet, ignore any later one."""
         if name not in self.cluster.names(Pod):
             return
         about, clock = self.cluster.stored(Pod, name)["metadata"], self._prod.cluster
         if "deletionTimestamp" not in about:
             about["deletionTimestamp"] = about["creationTimestamp"]
+            about["deletionGracePeriodSeconds"] = seconds
             clock.later[clock.clock + seconds + len(name) / 100] = partial(self._exit, name)
 
     def _exit(self, name: str) -> None:

@@ -228,3 +228,13 @@ def test_status_reports_services_that_a_deploy_has_left_on_two_databases(
     assert reported() == [is_critical]
     prod.hold_lock()
     assert reported() == []
+
+
+def test_the_downtime_does_not_include_the_grace_period_of_an_earlier_deploys_pod(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.cluster.add_pod("api-old", "api")
+    damaged.terminate("api-old", 40)
+    assert prod.ops(SWITCH) == 0
+    assert damaged.events[:2] == ["exit", "record"]
+    assert "api-old must exit" in prod.output
