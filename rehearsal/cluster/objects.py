@@ -170,7 +170,11 @@ def _coredns() -> Object:
             "strategy": {"rollingUpdate": {"maxUnavailable": 1}},
             "template": {
                 "metadata": {"labels": labels},
-                "spec": {"containers": [container], "topologySpreadConstraints": [spread]},
+                "spec": {
+                    "containers": [container],
+                    "topologySpreadConstraints": [spread],
+                    "priorityClassName": "system-cluster-critical",
+                },
             },
         },
     }
