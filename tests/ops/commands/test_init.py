@@ -14,6 +14,7 @@ from unittest import mock
 import pytest
 from werkzeug.test import Client
 
+from honeydue.clients.pulumi.state import State
 from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
 from ops.commands import init
@@ -286,7 +287,7 @@ def without_pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[
     def create(name: str) -> Stack:
         stack = Stack(name, tmp_path / "infra")
         stack.settings = PlainSettings(Cli(name, stack.folder))
-        stack.backend = mock.Mock(state=lambda: {"resources": []})
+        stack.backend = mock.Mock(state=State)
         stack.engine = mock.Mock()
         return stack
 
