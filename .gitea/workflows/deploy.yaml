@@ -78,6 +78,7 @@ jobs:
           setting=honeydue:release
           if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
           COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
+          exec < /dev/null # Some runners attach a terminal, where a prompt would wait forever.
           # With `exec`, Cancel stops the deploy even on a runner that kills only the shell.
           case "$GITHUB_EVENT_NAME,$ALLOW_DANGER" in
             push,*) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;

@@ -13,7 +13,7 @@ runs:
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
         printf '%s\n' "PULUMI_HOME=$tools/pulumi-home" PULUMI_STACK=prod >> "$GITHUB_ENV"
-        echo TERM=dumb >> "$GITHUB_ENV" # Steps run in a terminal, so spinners would fill the log.
+        echo TERM=dumb >> "$GITHUB_ENV" # In a runner's terminal, spinners would fill the log.
         [ -e "$tools/done" ] && exit
 
         rm -rf "$all"
