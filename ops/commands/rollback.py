@@ -85,6 +85,11 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     say(indent(render(summarize(plan)), "  "))
     if names := ", ".join(map(describe, stack.backend.state().foreign)):
         say(f"These will be deleted unless this clone's __main__.py has them: {names}", "yellow")
+    if stack.settings.has_conflicts():
+        what = (
+            f"{stack.settings.file.name} has conflict markers from git, so it will not be updated"
+        )
+        say(f"Note: {what}. To see how to resolve them: {suggest.ops('status')}", "yellow")
     return title
 
 

@@ -10,7 +10,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
@@ -66,7 +66,7 @@ class SettingsFile:
         except FileNotFoundError:
             raise self._missing() from None
         except yaml.YAMLError as error:
-            if re.search(rb"(?m)^(<{7}|>{7}) ", self.file.read_bytes()):
+            if self.has_conflicts():
                 raise ConflictError(self.file) from None
             why = " ".join(str(error).split())
             what = f"{self.file.name} is not valid YAML: {why}"
@@ -76,6 +76,11 @@ class SettingsFile:
             what = f"{self.file.name} has no valid `config:` section"
             raise OpsError(what, "write the settings as `key: value` pairs under `config:`")
         return config
+
+    def has_conflicts(self) -> bool:
+        with suppress(OSError):
+            return bool(re.search(rb"(?m)^(<{7}|>{7}) ", self.file.read_bytes()))
+        return False
 
     def _missing(self) -> OpsError:
         name = self._cli.stack

@@ -48,6 +48,8 @@ def test_the_advice_for_conflict_markers_writes_the_running_release(
     git(prod.folder, "update-ref refs/remotes/origin/main HEAD")
     prod.file.write_text("config:\n<<<<<<< upstream\n  a: 1\n=======\n  a: 2\n>>>>>>> stash\n")
 
+    assert prod.ops("rollback --dry-run") == 0
+    assert "has conflict markers" in prod.output
     prod.ops(command)
     ((checkout, rollback),) = re.findall(r"git (-C .*)\n.*\n +ops (.*)", prod.output)
     git(prod.folder, checkout)

@@ -343,7 +343,7 @@ class _Settings(StackSettings):
     def __init__(self, store: dict[str, Config], key: str) -> None:
         super().__init__(_cli(key))
         self.store, self.key = store, key
-        self.file = mock.NonCallableMock(read_text=str)
+        self.file = mock.NonCallableMock(read_text=str, read_bytes=bytes)
         self.file.name = "Pulumi.prod.yaml"
 
     def written(self) -> dict[str, Any]:
