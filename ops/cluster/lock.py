@@ -84,22 +84,24 @@ def break_locks(stack: Stack, *, force: bool) -> None:
     break_pulumi_lock(stack, force=force)
 
 
-def break_cluster_lock(stack: Stack, *, force: bool) -> None:
+def break_cluster_lock(stack: Stack, *, force: bool) -> bool:
     """Delete the lock ConfigMap that a killed `ops` command left in the cluster.
 
-    Raises OpsError if that command may still be running, unless `force` is set.
+    Return True if there was one. Raises OpsError if that command may still be running, unless
+    `force` is set.
     """
     try:
         other = current(stack.connect())
     except OpsError:  # The cluster does not exist, or is unreachable.
-        return
-    if other is None or other.killed:
-        return
+        return False
+    if other is None or other.killed:  # `acquire_lock` will replace it.
+        return bool(other)
     if other.is_local and other.process == os.getpid():  # one command calls another
-        return
+        return False
     if not force and (other.is_local or not _was_killed(_held_by(other))):
         raise _held_by(other)
     stack.connect().delete(ConfigMap, NAME, uid=other.uid)
+    return True
 
 
 def break_pulumi_lock(stack: Stack, *, force: bool) -> None:

@@ -53,7 +53,7 @@ def rollback(
 ) -> Outcome:
     """Roll back to an earlier release, with its images and its settings."""
     if not dry_run:
-        apply.require_no_running_command(stack, break_lock=break_lock)
+        apply.require_no_running_command(stack, break_lock=break_lock, is_urgent=True)
     observed = Observed.of(stack)
     operation = choose_rollback(observed.history, release, code_only=code_only)
     plan = observed.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))

@@ -454,7 +454,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in (
         *("commands.repair.complete_state", "commands.repair.break_locks"),
         *("commands.repair.refuse_during_maintenance", "release.restore.save_file"),
-        "release.apply.break_locks",
+        *("release.apply.break_cluster_lock", "release.apply.break_pulumi_lock"),
         *("rebuild.steps.break_cluster_lock", "rebuild.steps.break_pulumi_lock"),
         *("rebuild.steps.complete_state", "rebuild.steps.DiscardCluster.run"),
         *("rebuild.steps.remove_lost_node", "vendors.dns.note_parked"),

@@ -35,6 +35,14 @@ def test_a_deploy_removes_the_locks_of_a_job_that_was_killed_before_its_revision
     assert not prod.pulumi.lock
 
 
+def test_a_rollback_removes_both_locks_of_a_killed_command(prod: FakeProduction) -> None:
+    prod.deploy("bbbbbbb", "aaaaaaa")
+    prod.hold_lock(machine=socket.gethostname(), process=4194305)
+    prod.pulumi.lock = f"anna@{socket.gethostname()} (pid 4194305)"
+    assert prod.ops("rollback --yes") == 0
+    assert not prod.pulumi.lock
+
+
 def test_only_one_of_two_commands_acquires_the_lock(prod: FakeProduction) -> None:
     with acquire_lock(prod.stack, "one"):
         prod.refuses("nodes restart --yes", "one, by")
