@@ -7,7 +7,10 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from pulumi import automation
@@ -101,10 +104,22 @@ class Backend:
         """Raise LockedError if a Pulumi run, possibly a killed one, holds the stack's lock."""
         with ThreadPoolExecutor() as pool:
             summary = pool.submit(self._cli.run, "stack")
-            self.create_stack()  # On a DIY backend, `stack init` first tries to acquire the lock.
+            try:
+                self.create_stack()  # On a DIY backend, this first tries to acquire the lock.
+            except OpsError as error:
+                if "could not read stack configuration" not in error.what:
+                    raise
+                summary.result()  # A missing stack must not be created without its file.
+                self._probe_without_the_stack_file()
         # Pulumi Cloud reports a running update in the output of `pulumi stack`.
         if update := re.search(r"Started: (.+)\n\s*Requested By: (.+)", summary.result()):
             raise LockedError(self._cli.stack, [(update[2], update[1])])
+
+    def _probe_without_the_stack_file(self) -> None:
+        """`stack init` has no --config-file, and a broken stack file must not stop a rollback."""
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(self._cli.folder / "Pulumi.yaml", folder)
+            Backend(Cli(self._cli.full_name, Path(folder))).create_stack()
 
     def locked(self) -> LockedError | None:
         try:

@@ -102,8 +102,15 @@ def test_break_lock_removes_the_lock_file_of_the_real_pulumi(production: Product
     file.write_text(json.dumps(holder))
     with pytest.raises(LockedError, match="anna@laptop"):
         lock.break_pulumi_lock(production.stack, force=False)
-    lock.break_locks(production.stack, force=True)
-    assert not file.exists()
+    settings = production.stack.settings.file
+    valid = settings.read_text()
+    settings.write_text("<<<<<<< HEAD: {")  # This must not stop a rollback.
+    try:
+        lock.break_locks(production.stack, force=True)
+        assert not file.exists()
+        assert not production.stack.backend.locked()
+    finally:
+        settings.write_text(valid)
 
 
 def test_a_forged_lock_is_read(prod: FakeProduction) -> None:
