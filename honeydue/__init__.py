@@ -1,5 +1,6 @@
 """The components of the Pulumi program. `__main__.py` is their table of contents."""
 
+import atexit
 import gc
 import sys
 from collections.abc import Iterator
@@ -7,6 +8,8 @@ from contextlib import contextmanager
 
 # Pulumi and its provider SDKs allocate many long-lived objects, so collect garbage less often.
 gc.set_threshold(70_000)
+# Skip the collection at exit, which takes up to a second with those SDKs loaded.
+atexit.register(gc.freeze)
 
 
 @contextmanager

@@ -1,7 +1,5 @@
 """The entry point of `ops` and `python -m ops`. The commands are registered in `ops.cli`."""
 
-import atexit
-import gc
 import io
 import locale
 import os
@@ -16,9 +14,6 @@ def main() -> int:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # a terminal without "…" shows "?"
-
-    # Skip garbage collection at exit, which takes 0.3 seconds with the provider SDKs loaded.
-    atexit.register(gc.freeze)
 
     # A background thread imports those SDKs for seconds. By default, every read and write of the
     # other threads would then wait 5 ms for the interpreter lock.
