@@ -63,10 +63,14 @@ def wrong_mode(ssl: str, mode: str) -> str:
     return f"honeydue:dns.ssl is {ssl}, but the zone's SSL mode is {mode}, so requests fail"
 
 
+def ssl_for(mode: str) -> str:
+    """Return the value of `dns.ssl` that works with the zone's SSL mode."""
+    return {"off": "flexible", "origin_pull": "strict"}.get(mode, mode)
+
+
 def adopting_the_mode(mode: str) -> str:
-    """Return the command that sets `dns.ssl` to what works with the zone's SSL mode."""
-    ssl = {"off": "flexible", "origin_pull": "strict"}.get(mode, mode)
-    return suggest.pulumi(f"config set --path honeydue:dns.ssl {ssl}")
+    """Return the command that adapts the stack to the zone's SSL mode."""
+    return suggest.pulumi(f"config set --path honeydue:dns.ssl {ssl_for(mode)}")
 
 
 def warn_of_a_wrong_mode(token: str, dns: DnsSettings) -> None:

@@ -16,6 +16,7 @@ from honeydue.clients import registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
+from honeydue.cloudflare.check_zone import ssl_for
 from honeydue.config.models import services, validators
 from honeydue.config.models.cluster import HcloudToken
 from honeydue.config.models.dns import CloudflareToken
@@ -240,4 +241,4 @@ def keep_encryption(stack: Stack, zone_id: str) -> None:
     cloudflare = Cloudflare(stack.settings.cloudflare_token, zone_id)
     others = [record for record in cloudflare.records() if record.proxied and not is_ours(record)]
     if others or stack.settings.get("honeydue:dns.manageZone") is False:
-        stack.settings.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))
+        stack.settings.set("honeydue:dns.ssl", ssl_for(cloudflare.setting("ssl")))
