@@ -27,6 +27,7 @@ from honeydue.release.drift import detection
 from honeydue.release.history import switch
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
+from honeydue.release.run.inspection import Inspection
 from honeydue.release.verification import smoke_test
 from ops.cluster import old_cluster
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
@@ -123,9 +124,12 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     snapshot.nodes = list({**missing, **snapshot.survey.nodes}.values())
     snapshot.objects = _read_objects(cluster)
     own = list(filter(in_app_namespace, snapshot.objects.deployments))
-    history = snapshot.history.with_newest_in_cluster(rollout.newest_revision(own))
-    history = history.with_live(rollout.live_revisions(own).values())
-    snapshot.history = history.with_switch(switch.read(cluster))
+    inspection = Inspection(
+        newest_revision=rollout.newest_revision(own),
+        live_revisions=rollout.live_revisions(own),
+        unfinished_switch=switch.read(cluster),
+    )
+    snapshot.history = inspection.applied_to(snapshot.history)
     snapshot.operation = current(cluster)
     try:
         snapshot.maintenance = unfinished(cluster)
