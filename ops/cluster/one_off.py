@@ -12,8 +12,8 @@ import secrets
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
 from threading import Thread
@@ -66,46 +66,43 @@ def run_once(
     is_piped = not sys.stdin.isatty() and not os.path.samestat(os.fstat(0), os.stat(os.devnull))
     if has_input := is_terminal or is_piped:
         require("kubectl")
-    name = _pod_name(service)
     (container,) = spec.containers
     container.stdin = has_input
     container.stdinOnce = has_input
     container.tty = is_terminal
-    spec.restartPolicy = "Never"
-    run = OneOff(cluster, name, container.name)
     delete_ended(cluster)
-    try:
-        run.create({NAME: service + RUN}, spec, variables or {})
-        run.wait_for_its_start()
-        with hiding_waits():  # A spinner would draw over the command's last line.
-            if is_terminal:
-                run.attach_the_terminal()
-            else:
-                run.copy_output(with_input=is_piped)
-            return run.exit_code()
-    finally:
-        with hiding_waits():
-            run.delete()
+    # A spinner would draw over the command's last line.
+    with _started(cluster, service, spec, variables or {}) as run, hiding_waits():
+        if is_terminal:
+            run.attach_the_terminal()
+        else:
+            run.copy_output(with_input=is_piped)
+        return run.exit_code()
 
 
 def capture(
     cluster: Kubernetes, service: str, spec: PodSpec, variables: Mapping[str, str]
 ) -> tuple[int, str]:
     """Like `run_once`, for a brief command without input. Return its exit code and its output."""
-    name = _pod_name(service)
+    with _started(cluster, service, spec, variables) as run:
+        output = run.read_output()
+        return run.exit_code(), output
+
+
+@contextmanager
+def _started(
+    cluster: Kubernetes, service: str, spec: PodSpec, variables: Mapping[str, str]
+) -> Iterator[OneOff]:
+    """Create the pod and wait for its start. Delete it when the block ends."""
     spec.restartPolicy = "Never"
-    run = OneOff(cluster, name, spec.containers[0].name)
+    run = OneOff(cluster, f"{service}-run-{secrets.token_hex(3)}", spec.containers[0].name)
     try:
         run.create({NAME: service + RUN}, spec, variables)
         run.wait_for_its_start()
-        output = run.read_output()
-        return run.exit_code(), output
+        yield run
     finally:
-        run.delete()
-
-
-def _pod_name(service: str) -> str:
-    return f"{service}-run-{secrets.token_hex(3)}"
+        with hiding_waits():
+            run.delete()
 
 
 def verbatim(arguments: Iterable[str]) -> list[str]:
