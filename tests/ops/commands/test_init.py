@@ -253,15 +253,21 @@ def test_init_overwrites_neither_a_trials_settings_nor_the_means_to_decrypt_them
     assert not (prod.folder / "passphrase").exists()
 
 
-def test_the_ssl_mode_of_a_zone_that_proxies_other_servers_is_kept(prod: FakeProduction) -> None:
+@pytest.mark.parametrize(
+    ("mode", "ssl"), [("full", "full"), ("off", "flexible"), ("origin_pull", "strict")]
+)
+def test_the_ssl_mode_of_a_zone_that_proxies_other_servers_is_kept(
+    prod: FakeProduction, mode: str, ssl: str
+) -> None:
+    settings = prod.stack.settings
     with prod.clouds.cloudflare.store.transaction() as state:
+        state["settings"][settings.zone_id]["ssl"]["value"] = mode
         for record in state["records"].values():
             record["proxied"] = True
-    settings = prod.stack.settings
 
     answers.keep_encryption(prod.stack, settings.zone_id)
 
-    assert prod.setting("honeydue:dns.ssl") == settings.cloudflare().setting("ssl")
+    assert prod.setting("honeydue:dns.ssl") == ssl
 
 
 class PlainSettings(StackSettings):
