@@ -58,7 +58,7 @@ def effects_on_other_stacks(
 
 def wrong_mode(ssl: str, mode: str) -> str:
     """Return why nodes with this `dns.ssl` cannot serve a zone in this SSL mode, or else ""."""
-    if (ssl == "flexible") == (mode in ("off", "flexible")):
+    if (ssl == "flexible") == (ssl_for(mode) == "flexible"):
         return ""
     return f"honeydue:dns.ssl is {ssl}, but the zone's SSL mode is {mode}, so requests fail"
 
