@@ -15,8 +15,8 @@ def main() -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # a terminal without "…" shows "?"
 
-    # A background thread imports those SDKs for seconds. By default, every read and write of the
-    # other threads would then wait 5 ms for the interpreter lock.
+    # A background thread imports the provider SDKs for seconds. By default, every read and write of
+    # the other threads would then wait 5 ms for the interpreter lock.
     sys.setswitchinterval(0.0005)
 
     # Pulumi's gRPC runs in this process. On macOS its fork handlers write to or close the pipes of
