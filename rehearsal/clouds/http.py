@@ -37,11 +37,12 @@ from __future__ import annotations
 import inspect
 import json
 import logging
+import socket
 import ssl
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from ipaddress import ip_address
@@ -362,10 +363,7 @@ class Listener:
         self.host = host
         self.port: int = self._server.port
         self._thread = threading.Thread(
-            target=self._server.serve_forever,
-            kwargs={"poll_interval": 0.05},
-            name=f"listener-{self.port}",
-            daemon=True,
+            target=self._server.serve_forever, name=f"listener-{self.port}", daemon=True
         )
 
     @property
@@ -377,6 +375,8 @@ class Listener:
         return self
 
     def stop(self) -> None:
+        with suppress(OSError):  # On Linux, this wakes the thread before its next poll.
+            self._server.socket.shutdown(socket.SHUT_RDWR)
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
