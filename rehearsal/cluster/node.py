@@ -14,6 +14,7 @@ Each step is a line on the node's console, `console.log` in its folder.
 from __future__ import annotations
 
 import contextlib
+import os
 import secrets
 import shutil
 import ssl
@@ -488,6 +489,8 @@ class K3sNode:
             f"{self.machine.name} {name}",
             command,
             log=self._logs / f"{self.machine.name}-{self.machine.id}.{name}.log",
+            # A dozen of these share the machine, so more threads would only compete.
+            environment=os.environ | {"GOMAXPROCS": "1"},
             on_restart=self.say,
         )
         self._processes.append(process)
