@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from tests.support.operator import Operator
+from tests.support.operator import FAST_SETUP, Operator
 
 SHORT_WAITS: Final = {
     "honeydue.application.rollout.FAILURE_SECONDS": 6,
@@ -39,5 +39,5 @@ def keep_one_node(operator: Operator, **fields: str) -> None:
 
 def rehearse(operator: Operator, *options: str) -> None:
     """Run what `make rehearse` runs."""
-    result = operator.rehearsal(*options)
+    result = operator.rehearsal(*options, **FAST_SETUP)
     assert result.code == 0, result.text

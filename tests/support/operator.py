@@ -28,6 +28,8 @@ from rehearsal.home import REPOSITORY, Home
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 STACK_FILE = "Pulumi.rehearsal.yaml"
 OPS = (sys.executable, "-m", "ops")
+FAST_SETUP = {"PULUMI_SKIP_CHECKPOINTS": "true"}
+"""Makes Pulumi save its state only at the end. Never use it for the run that a test checks."""
 
 
 def audit_commands() -> list[str]:
@@ -190,8 +192,9 @@ class Operator:
         assert result.code == 0, result.text
         return images.release(Home(self.home))
 
-    def up(self, **environment: str) -> str:
-        return self.must("pulumi", "up", "--yes", "--skip-preview", **environment)
+    def up(self) -> None:
+        """Deploy the production that a test starts from."""
+        self.must("pulumi", "up", "--yes", "--skip-preview", **FAST_SETUP)
 
     def changes(self) -> dict[str, list[str]]:
         """Return the names of the resources that a preview would change, by operation."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -55,16 +56,30 @@ if __name__ == "__main__":
 UP = ("pulumi", "up", "--yes", "--skip-preview")
 
 
+def shell(folder: Path, programs: Path) -> dict[str, str]:
+    own = {"MODE": "old", "MARK": str(folder / "mark"), "PULUMI_STACK": "test"}
+    return environment(folder, programs) | own
+
+
+@pytest.fixture(scope="module")
+def deployed(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Provide the folder of a deployed stack, which each test copies."""
+    folder = Production(tmp_path_factory.mktemp("deployed")).folder
+    (folder / "__main__.py").write_text(PROGRAM)
+    for command in (("pulumi", "stack", "init", "test"), UP):
+        subprocess.run(command, cwd=folder, env=os.environ | shell(folder, programs), check=True)
+    return folder
+
+
 @pytest.fixture
-def stack(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Production:
-    own = {"MODE": "old", "MARK": str(tmp_path / "mark")}
-    for name, value in (environment(tmp_path, programs) | own).items():
+def stack(
+    deployed: Path, programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Production:
+    production = Production(tmp_path)
+    shutil.copytree(deployed, tmp_path, dirs_exist_ok=True)
+    for name, value in shell(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
     monkeypatch.chdir(tmp_path)
-    production = Production(tmp_path)
-    Path("__main__.py").write_text(PROGRAM)
-    subprocess.run(["pulumi", "stack", "init", "test"], check=True)
-    subprocess.run(UP, check=True)
     return production
 
 
