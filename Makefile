@@ -87,12 +87,13 @@ picture: rehearse ## regenerate the README's picture of a failed deploy
 	@$(BIN)/python -m scripts.picture
 endif
 
+MYPY_CACHE := .mypy_cache
 lint: $(STAMP) ## run ruff, import-linter and mypy (for Linux and macOS)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/lint-imports --no-cache --no-logo
-	@$(BIN)/mypy
-	@$(BIN)/mypy --config-file .ci/mypy-macos.ini
+	@$(BIN)/mypy --cache-dir "$(MYPY_CACHE)"
+	@$(BIN)/mypy --cache-dir "$(MYPY_CACHE)/mac" --config-file .ci/mypy-macos.ini
 
 reference: $(STAMP) ## regenerate docs/reference from the code
 	@$(BIN)/python -m scripts.reference
