@@ -221,10 +221,14 @@ class Controller:
         versions = [version for version in self._versions if version.started]
         return {_image(version.template): len(version.started) for version in versions}
 
-    def make_all_pods(self, behaviour: str) -> None:
-        """Break old and new pods alike, as a migration at startup can."""
+    def make_all_pods(self, behaviour: str, *, keep_running: bool = False) -> None:
+        """Break old and new pods alike, as a migration at startup can.
+
+        With `keep_running`, the templates that have pods are not affected.
+        """
         for version in self._versions:
-            version.behaviour = behaviour
+            if not (keep_running and version.started):
+                version.behaviour = behaviour
 
     def apply(self, image: str) -> None:
         """Change the pod template, as Pulumi does."""

@@ -46,10 +46,11 @@ def deploy(run: Run, declared: Declared) -> None:
         steps.apply_routes(run, declared, drift, rollouts)
         objects = steps.apply_dns_and_alerts(declared, drift, rollouts)
         rollouts.wait_for_all()
+        steps.delete_obsolete_routes(run, cluster, drift, objects)
+        rollouts.require_success()
 
         revision.phase = "verification"
         revision.note_live([run.plan.history.next_number])
-        steps.delete_obsolete_routes(run, cluster, drift, objects)
         results = steps.verify(run, built, cluster, urls, verification, objects=objects)
         revision.record_success(built, rollouts.identities, results)
         steps.prune(run, cluster, revision.history, objects)

@@ -28,6 +28,8 @@ def recording_failure(
         with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
             revision.record_failure(error)
         what = error.what
+        if rollouts and run.plan.target and revision.phase == "rollout":
+            what = "\n  ".join([what, *rollouts.describe_restore()])
         if rollouts and (file := rollouts.verification.save_evidence(what)):
             what += f"\n  logs and events: {file}"
         fix = "" if isinstance(error, UnreachableError) else error.fix  # The next step is a retry.

@@ -12,6 +12,7 @@ from honeydue.application.stages import Stage
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.models.services import Service
+from honeydue.errors import OpsError, ReleaseError
 from honeydue.release.run import old_workloads
 from honeydue.release.run.announcement import progress
 from honeydue.release.run.drift_reverter import DriftReverter
@@ -35,6 +36,7 @@ class Rollouts:
         self.finished: list[Deployment] = []
         self.complete: list[str] = []
         """The names of `finished`, and of the updated workloads that needed no rollout."""
+        self._failures: dict[str, OpsError] = {}
         self._started: list[str] = []
         self._run = run
         self._declared = declared
@@ -87,18 +89,50 @@ class Rollouts:
             self.verification.test_canary(name, self._report, self.check)
             self._running[name] = watch
 
-    def wait_for(self, names: Collection[str]) -> None:
-        """Wait until these services are rolled out, if their rollouts have started."""
+    def wait_for(self, names: Collection[str], may_fail: Collection[str] = ()) -> None:
+        """Wait until these services are rolled out, if their rollouts have started.
+
+        Raises OpsError if one has failed. A restore tolerates that for those that `may_fail`.
+        """
         while self._is_any_running(names):
             self.check()
             if self._is_any_running(names):
                 time.sleep(rollout.POLL_SECONDS)
+        for name, error in self._failures.items():
+            if name in names and name not in may_fail:
+                raise error
 
     def wait_for_all(self) -> None:
-        self.wait_for(list(self._running))
+        """Wait until no rollout is running. A restore's failures are left to `require_success`."""
+        self.wait_for(self._started, may_fail=self._started)
+
+    def require_success(self) -> None:
+        """Raise the first failure that a restore has continued after."""
+        if self._failures:
+            raise next(iter(self._failures.values()))
+
+    def describe_restore(self) -> list[str]:
+        """Return the lines that say how far a failed restore has come."""
+        plan = self._run.plan
+        services = plan.settings.services
+        done = [name for name in self.complete if name not in self._failures]
+        states = {
+            "restored": [name for name in services if name in done],
+            "still rolling out": [name for name in services if name in self._running],
+            "failed": list(self._failures),
+            "not restored": [name for name in services if name not in self._started],
+        }
+        if self._declared.stages.names(Stage.ROUTE):
+            states["not restored"].append("the routes")
+        elif plan.release.routes:
+            states["restored"].append("the routes")
+        return [f"{state}: {', '.join(names)}" for state, names in states.items() if names]
 
     def check(self) -> None:
-        """Raise OpsError if a rollout has failed, or a new pod has failed since its rollout."""
+        """Raise OpsError if a rollout has failed, or a new pod has failed since its rollout.
+
+        A restore only notes that failure, and raises it once it must wait for that service.
+        """
         now = {name: watch.read() for name, watch in self._running.items()}
         for name, live in now.items():
             if rollout.is_rolled_out(live):
@@ -107,9 +141,23 @@ class Rollouts:
                 self.complete.append(name)
                 state = "rolled out" if filled(live.spec).replicas else "stopped"
                 self._report(f"{name} is {state}")
-        self.verification.check()
-        for name, watch in self._running.items():
-            watch.require_progress(now[name])
+        try:
+            self.verification.check()
+        except ReleaseError as error:
+            self._fail(error.service, error)
+        for name, watch in list(self._running.items()):
+            try:
+                watch.require_progress(now[name])
+            except OpsError as error:
+                self._fail(name, error)
+
+    def _fail(self, name: str, error: OpsError) -> None:
+        if not self._run.plan.target:
+            raise error
+        self._failures.setdefault(name, error)
+        self._running.pop(name, None)
+        self.verification.stop_watching(name)
+        self._report(f"{name} has failed, but the restore continues")
 
     def check_and_report(self, line: str) -> None:
         """The `Report` for a step that waits for something other than a rollout."""

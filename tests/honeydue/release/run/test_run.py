@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 from lightkube.resources.core_v1 import Secret
+from lightkube.resources.networking_v1 import Ingress
 
 from honeydue.alerts.heartbeat import Heartbeat
 from honeydue.application.traefik_middlewares import ANNOTATION
@@ -376,3 +377,43 @@ def test_a_login_that_a_failed_deploy_has_broken_fails_its_rollback_too(
     assert not Plan(
         history, sample.settings(*login), operation.Deploy(no_verify=True)
     ).required_logins([])
+
+
+@pytest.mark.parametrize(
+    ("crashing", "expected"),
+    [
+        (["worker"], "restored: api, admin, the routes\n  failed: worker\n"),
+        pytest.param(
+            ["worker", "admin"],
+            "restored: api, the routes\n  failed: worker, admin\n",
+            marks=pytest.mark.gate,
+        ),
+        pytest.param(
+            ["api"],
+            "failed: api\n  not restored: admin, worker, the routes\n",
+            marks=pytest.mark.gate,
+        ),
+    ],
+    ids=["the worker", "two services", "the primary"],
+)
+def test_a_restore_continues_until_a_service_must_wait_for_a_failed_one(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, crashing: list[str], expected: str
+) -> None:
+    routes = cluster.names(Ingress)
+    admin = with_service("admin", cpu="90m", hosts=["admin", "api/panel"])
+    second = release(monkeypatch, cluster, admin)
+    root = replace(second.resources[0], type=ROOT, urn="", outputs=second.exports)
+    for name in crashing:
+        # The worker is down in both releases, so it is restored first.
+        cluster.deployments[name].make_all_pods("crashes", keep_running=name != "worker")
+        cluster.deployments[name].reconcile()
+    cluster.timeline.clear()
+    monkeypatch.setattr("tests.support.fake_rollout._START_SECONDS", 50)
+    rollback = Restore(action="rollback", revision=1)
+
+    with pytest.raises(OpsError) as error:
+        rerun(monkeypatch, state=[root, *second], operation=rollback, cluster=cluster)
+
+    assert ("workloads-admin" in cluster.timeline) == ("api" not in crashing)
+    assert (cluster.names(Ingress) == routes) == ("api" not in crashing)
+    assert expected in error.value.what
