@@ -16,7 +16,7 @@ from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import code_only_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import choose_rollback
+from honeydue.release.planning.restore import choose_rollback, rollback_command
 from honeydue.release.planning.summary import render, summarize
 from ops.cluster.observed import Observed
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
@@ -60,7 +60,7 @@ def rollback(
 
     title = _show_plan(stack, plan, operation.revision)
     require_images(stack, observed, plan)
-    command = suggest.ops("rollback", release, code_only=code_only, no_verify=no_verify)
+    command = rollback_command(observed.history, operation, no_verify=no_verify)
     require_consent(stack, plan, dangers(plan), command, allowed=allow_danger or dry_run)
     _require_cloudflare_for_hosts(plan)
     if dry_run or not confirmed(f"{title}?", yes=yes):

@@ -28,6 +28,7 @@ from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
+from honeydue.release.planning import restore
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli, selected_stack
 from ops.pulumi.engine import Engine, variables
@@ -98,9 +99,8 @@ class Stack:
         """Return the rollback to the intended release, or "" if there is none."""
         with suppress(OpsError):
             history = self.history()
-            if history.deployed:
-                number = None if history.unfinished_deploys else str(history.deployed.number)
-                return suggest.ops("rollback", number)
+            if operation := restore.intended(history, "rollback"):
+                return restore.rollback_command(history, operation)
         return ""
 
     def outputs(self) -> Mapping[str, Any]:

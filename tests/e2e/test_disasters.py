@@ -215,7 +215,8 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
         user.soon(lambda: user.statuses(30, path="/api/tasks/") == {500})
         status = output_of(operator, *OPS, "status", code=1)
         fixes = re.findall(r"(?m)^ +fix +(.*)", status)[:2]
-        assert fixes == [f"PULUMI_STACK=rehearsal ops {verb}" for verb in ("rebuild", "rollback")]
+        assert fixes[0] == "PULUMI_STACK=rehearsal ops rebuild"
+        assert re.fullmatch(r"PULUMI_STACK=rehearsal ops rollback \d+", fixes[1])
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
         output_of(operator, *OPS, "rollback", "--yes")
     assert set(operator.nodes_in_dns()) == set(NODES) - {node}

@@ -285,7 +285,9 @@ def follow_advice(start: Checked) -> None:
     """Follow the first step until production is healthy, or the operator must decide."""
     world = start.copy()
     if start.last and start.clone == "laptop" and start.has_servers:
-        printed = re.findall(r"(?m)^  fix: (ops (?:rollback|repair|rebuild))$", start.last.text)
+        printed = re.findall(
+            r"(?m)^  fix: (ops (?:rollback ?\d*|repair|rebuild))$", start.last.text
+        )
         if printed:
             take(start.copy(), Step("", printed[-1]), is_first=True)
     for _ in range(6):

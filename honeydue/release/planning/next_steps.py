@@ -286,7 +286,8 @@ def _service(situation: Situation, finding: Finding) -> Advice:
         return _recovery(situation)
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
         rollback = Restore(action="rollback", revision=previous.number)
-        return _restore(situation, rollback, f"to return to {previous}", suggest.ops("rollback"))
+        command = restore.rollback_command(history, rollback)
+        return _restore(situation, rollback, f"to return to {previous}", command)
     return advice
 
 
@@ -351,12 +352,13 @@ def _recovery(situation: Situation) -> Advice:
     if failed := _failed_restore(history):
         return Advice(list(_options(situation, failed)), is_decision=True)
     purpose = f"to restore {history.revision(intended.revision)}"
-    advice = _restore(situation, intended, purpose, suggest.ops(action))
+    command = suggest.ops("repair")
+    if intended.is_rollback:
+        command = restore.rollback_command(history, intended)
+    advice = _restore(situation, intended, purpose, command)
     steps = list(advice.steps)
     if history.unfinished_deploys:
-        last, target = history.unfinished_deploys[-1], history.revision(intended.revision)
-        if not advice.is_decision:  # The first command is printed without its purpose.
-            steps.append(Step(f"which will restore {target}, and go no further back"))
+        last = history.unfinished_deploys[-1]
         if not last.rollback_to and last.cause != "release":
             steps.append(Step(f"or rerun the {last.action} to resume it"))
     if sum(bool(run.rollback_to) for run in history.unfinished_runs) > 1:
@@ -487,7 +489,7 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
         if other.needs_any_of(lost_images):
             return
         purpose = f"to restore only the images of {target}"
-        command = suggest.ops(f"rollback {target.number} --code-only")
+        command = restore.rollback_command(history, operation)
         yield _with_consent(replace(other, drifts=plan.drifts), purpose, command)
 
 
@@ -553,7 +555,8 @@ def _for_a_rejected_login(situation: Situation, intended: Restore) -> Iterator[S
 
 def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[Step]:
     operation = Restore(action="rollback", revision=target.number)
-    return _option(situation, operation, purpose, suggest.ops(f"rollback {target.number}"))
+    command = restore.rollback_command(situation.history, operation)
+    return _option(situation, operation, purpose, command)
 
 
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:

@@ -58,6 +58,18 @@ def _has_work_to_undo(history: History) -> bool:
     )
 
 
+def rollback_command(history: History, operation: Restore, *, no_verify: bool = False) -> str:
+    """Return the `ops rollback` that applies this operation's release.
+
+    It names the revision, so that it means the same whenever it is pasted. The exception resumes a
+    `--code-only` rollback whose settings are no longer the live ones, which no argument selects.
+    """
+    if operation.settings_from not in (None, history.live[-1].number):
+        return suggest.ops("rollback", no_verify=no_verify)
+    number, code_only = str(operation.revision), bool(operation.settings_from)
+    return suggest.ops("rollback", number, code_only=code_only, no_verify=no_verify)
+
+
 def earlier(history: History, revision: Revision) -> list[Revision]:
     """Return the other releases that precede this revision and were not rolled back, newest first.
 

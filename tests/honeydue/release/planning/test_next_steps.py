@@ -49,16 +49,18 @@ def test_the_cause_is_the_first_finding_in_causal_order() -> None:
     firsts = [commands(advice(production, *findings[n:][::-1]))[0] for n in range(len(findings))]
     assert firsts == [
         *("ops allow-ip", "pulumi login", "ops rebuild", "ops nodes replace honeydue-1"),
-        *("ops logs redis", "ops rollback"),
+        *("ops logs redis", "ops rollback 1"),
     ]
     assert advice(after({}, B), findings[-1], finding(Kind.DRIFT)) == "ops repair"
-    assert advice(after({}, B), findings[-1], finding(Kind.DRIFT, critical=False)) == "ops rollback"
+    assert (
+        advice(after({}, B), findings[-1], finding(Kind.DRIFT, critical=False)) == "ops rollback 1"
+    )
     assert not advice(after({}), finding(Kind.OTHER, fix="its own"))
 
 
 def test_a_dead_node_hides_neither_a_bad_release_nor_the_real_cause_of_errors() -> None:
     found = [finding(Kind.SERVER), finding(Kind.POD, "admin", "?"), finding(Kind.RELEASE, "api")]
-    assert commands(advice(after({}, B), *found)) == ["ops rebuild", "ops rollback"]
+    assert commands(advice(after({}, B), *found)) == ["ops rebuild", "ops rollback 1"]
     redis = finding(Kind.POD, "redis", "ops logs redis")
     assert commands(advice(after({}, B), *found, redis)) == ["ops rebuild", "ops logs redis"]
 
@@ -66,10 +68,10 @@ def test_a_dead_node_hides_neither_a_bad_release_nor_the_real_cause_of_errors() 
 def test_a_rollback_is_suggested_only_for_a_recent_release_that_changed_the_service() -> None:
     api, redis = finding(Kind.RELEASE, "api"), finding(Kind.RELEASE, "redis")
     production = after({}, B)
-    assert advice(production, api) == "ops rollback"
+    assert advice(production, api) == "ops rollback 1"
     assert advice(production, api, now=NOW + timedelta(days=2)) == "ops logs api"
     assert advice(production, api, redis) == "ops logs redis"
-    assert advice(after({}, {"redis.memory": "64Mi"}), api, redis) == "ops rollback"
+    assert advice(after({}, {"redis.memory": "64Mi"}), api, redis) == "ops rollback 1"
     assert advice(after({}), api) == "ops logs api"
 
 
@@ -87,9 +89,7 @@ def test_nothing_is_suggested_while_another_command_runs() -> None:
 @pytest.mark.parametrize("end", ["times out", "is killed"])
 def test_a_rollback_that_was_not_at_fault_is_retried(end: End) -> None:
     production = after({}, B)
-    command, effect = advice(production.run(production.plan_rollback(), end)).splitlines()
-    assert command == "ops rollback"
-    assert "will restore revision 1" in effect
+    assert advice(production.run(production.plan_rollback(), end)) == "ops rollback 1"
 
 
 def test_a_failed_rollback_offers_the_backup_before_the_first_migration_last() -> None:
@@ -174,7 +174,7 @@ def test_a_restore_that_keeps_failing_offers_another_revision() -> None:
     production = after({}, B)
     for _ in range(2):
         production = production.run(production.plan_rollback(), "times out")
-    assert commands(advice(production)) == ["ops rollback", "ops releases"]
+    assert commands(advice(production)) == ["ops rollback 1", "ops releases"]
 
 
 @pytest.mark.parametrize("section", ["database", "redis", "services"])
