@@ -15,7 +15,7 @@ from honeydue.clients import registry
 from honeydue.config.changes import IMAGES
 from honeydue.config.models.services import prebuilt_images
 from honeydue.config.operation import Deploy, with_skips
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.history import switch
 from honeydue.release.history.switch import Progress, Switch
 from honeydue.release.planning.dangers import dangers
@@ -141,8 +141,13 @@ def _check(
 
 def _check_images(draft: Stack, plan: Plan) -> None:
     settings = plan.settings
-    if problems := images.find(settings, settings.images, draft.folder, trusts_tags=False).problems:
-        raise problems[0]
+    found = images.find(settings, settings.images, draft.folder, trusts_tags=False)
+    # Only a switch ends the downtime of an unfinished one, and the nodes may have the images.
+    needs_the_registry = found.to_build or not plan.history.unfinished_switch
+    for problem in found.problems:
+        if needs_the_registry or not isinstance(problem, UnreachableError):
+            raise problem
+        say(f"warning: {problem.what}", "yellow")
     running = prebuilt_images(plan.deployed_services)
     for image in prebuilt_images(settings.services):
         if image in running:

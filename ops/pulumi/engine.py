@@ -170,7 +170,7 @@ class Engine:
 
         `component` is the resource's type token. Secret outputs stay encrypted.
         """
-        _, plans = self._plan(Request())
+        _, plans = self._plan(Request(only_outputs=True))
         return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
 
     def _plan(self, request: Request) -> tuple[list[dict[str, Any]], dict[str, Any]]:

@@ -96,9 +96,11 @@ class Stack:
             self.settings.decrypted()
 
     def _command_to_rewrite_the_file(self) -> str:
-        """Return the rollback to the intended release, or "" if there is none."""
+        """Return the command that applies the release that should run, or "" if there is none."""
         with suppress(OpsError):
             history = self.history()
+            if progress := history.unfinished_switch:
+                return progress.switch.command
             if operation := restore.intended(history, "rollback"):
                 return restore.rollback_command(history, operation)
         return ""

@@ -90,6 +90,9 @@ def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
     if scope.to_power_off:
         yield steps.PowerOff(scope.to_power_off)
     yield steps.Update(scope, account, options, list(_release(facts, options, scope)))
+    progress = scope.release.history.unfinished_switch
+    if progress and progress.database != scope.release.release.database:
+        yield steps.RemindOfSwitch(progress)
     yield steps.CheckHealth(facts.settings, scope.replaces_keys or bool(scope.relocated))
 
 

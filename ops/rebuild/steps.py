@@ -28,6 +28,7 @@ from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import build_groups
 from honeydue.local.waiting import wait_until
 from honeydue.release.history.history import History
+from honeydue.release.history.switch import Progress
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line
 from honeydue.release.run.inputs import Request
@@ -362,6 +363,20 @@ class Update(Step):
                     account = replace(self.account, server_types=hetzner.server_types())
                     return capacity.advice(placement, account, self.options)
         return ""
+
+
+@dataclass(frozen=True)
+class RemindOfSwitch(Step):
+    """Nothing else reports the switch once a rebuild has abandoned it."""
+
+    progress: Progress
+
+    def describe(self) -> Iterator[Line]:
+        yield "afterwards", f"rerun the switch: {self.progress.switch.command}"
+
+    def run(self, context: Context) -> None:
+        what = f"the switch to {self.progress.database} was abandoned"
+        context.clock.say_once(f"{what}. Rerun it now: {self.progress.switch.command}", "yellow")
 
 
 @dataclass(frozen=True)

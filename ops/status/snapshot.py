@@ -127,7 +127,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     inspection = Inspection(
         newest_revision=rollout.newest_revision(own),
         live_revisions=rollout.live_revisions(own),
-        unfinished_switch=switch.read(cluster),
+        switch_record=switch.read(cluster),
     )
     snapshot.history = inspection.applied_to(snapshot.history)
     snapshot.operation = current(cluster)

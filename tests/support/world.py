@@ -37,10 +37,11 @@ from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy
 from honeydue.diagnostics.diagnosis import Finding, Kind
-from honeydue.errors import UnreachableError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history.history import History, Origin
 from honeydue.release.history.release import Release
+from honeydue.release.history.switch import Progress
 from honeydue.release.planning.next_steps import Situation, Track, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import Request
@@ -141,6 +142,7 @@ class World:
     full_redis: list[Any] = field(default_factory=list)
     """The memory limits with which Redis rejects writes, and so makes the api crash."""
     has_servers: bool = True
+    switch_record: Progress | None = None
     dead_node: str = ""
     """A node whose server is gone, while the cluster still responds."""
     is_dead_node_in_dns: bool = False
@@ -199,7 +201,8 @@ class World:
                 self.files[self.clone] = changes.applied(self.files[self.clone], {words[-2]: new})
             else:
                 Clone(self).engine.up(Request(), message="")
-        except UpdateError:
+        except OpsError as error:
+            print(error)
             return 1
         except (Killed, KeyboardInterrupt):
             return 130
@@ -226,6 +229,10 @@ class World:
         return tracks
 
     # What production does
+
+    @property
+    def inspection(self) -> Inspection:
+        return Inspection(self.production.drifts, switch_record=self.switch_record)
 
     @property
     def losses(self) -> losses.Losses:
@@ -328,12 +335,15 @@ class World:
         if not self.pods or (plan.deploys and end in ("passes", "fails halfway")):
             self.pods = dict.fromkeys(("api", "worker", "redis"), release)
         self.has_servers = True
+        if end == "passes" and not plan.is_switch:
+            self.switch_record = None
         if plan.operation.action == "rebuild" and end == "passes":
             self.dead_node = ""
         self.production = self.production.run(plan, end)
 
     def lose_servers(self) -> None:
         self.has_servers, self.pods, self.dead_node = False, {}, ""
+        self.switch_record = None
         self.production = replace(self.production, drifts=())
 
 
@@ -378,7 +388,7 @@ class Clone(Stack):
 
     def _up(self, request: Request, **_: Any) -> None:
         self.changes.append("api")
-        seen = Observed(self.world.history, Inspection(self.world.production.drifts))
+        seen = Observed(self.world.history, self.world.inspection)
         self.world.update(seen.plan(self, request.operation or Deploy()))
 
     @contextmanager
@@ -427,7 +437,7 @@ def _cached_release(settings: Settings, known: Digests) -> Release:
 def _inspect(*_: object) -> Inspection:
     if not _current[0].has_servers:
         raise UnreachableError("no API server is reachable")
-    return Inspection(_current[0].production.drifts)
+    return _current[0].inspection
 
 
 @contextmanager
@@ -445,6 +455,14 @@ def _take_out(*_: object) -> None:
     _current[0].is_dead_node_in_dns = False
 
 
+def _record_switch(_: object, progress: Progress | None = None) -> None:
+    _current[0].switch_record = progress
+
+
+def _stop_services(*_: object) -> None:
+    _current[0].pods = {}
+
+
 def _has_image(_: Credentials, image: str) -> bool:
     return image.partition("@")[2] not in _current[0].lost_images
 
@@ -459,6 +477,8 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         *("rebuild.steps.complete_state", "rebuild.steps.DiscardCluster.run"),
         *("rebuild.steps.remove_lost_node", "vendors.dns.note_parked"),
         *("rebuild.preflight._capacity", "release.commits.left_out"),
+        *("database.psql.require_tables", "database.switch._back_up"),
+        *("database.downtime.require_emptiable", "database.downtime.empty_redis"),
     ):
         monkeypatch.setattr(f"ops.{name}", lambda *_, **__: ())
     for name in ("release.apply.acquire_lock", "commands.repair.acquire_lock_if_possible"):
@@ -474,6 +494,10 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "ops.rebuild.steps.take_survey": lambda _: _current[0].survey,
         "ops.cluster.survey.take_survey": lambda _: _current[0].survey,
         "honeydue.release.history.store.read_history": lambda _: _current[0].history,
+        "honeydue.release.history.switch.write": _record_switch,
+        "honeydue.release.history.switch.delete": _record_switch,
+        "ops.database.downtime.stop_services": _stop_services,
+        "ops.rebuild.images.find": lambda _, known, *__, **___: Images(digests=known),
         "ops.vendors.dns.take_out": _take_out,
         "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),
         "ops.vendors.images.parse": lambda _, config: settings_of(config),

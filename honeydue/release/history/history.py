@@ -17,7 +17,7 @@ from typing import Any, Final, Literal, NamedTuple
 from pydantic import ConfigDict, Field
 
 from honeydue.config import release_settings
-from honeydue.config.changes import Change
+from honeydue.config.changes import DIRECT_HOST, Change, value
 from honeydue.config.commits import is_among, without
 from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
@@ -27,7 +27,7 @@ from honeydue.health.urls import LOGIN_HEADER
 from honeydue.local import git
 from honeydue.local.local_files import clone_id
 from honeydue.release.history.release import Release, Stored
-from honeydue.release.history.switch import Progress
+from honeydue.release.history.switch import Progress, Switch
 
 KEPT: Final = 30
 """The number of distinct successful releases whose settings and images are kept."""
@@ -204,7 +204,7 @@ class History(Stored):
     """
     newest_in_cluster: int = 0
     """The highest revision number on a Deployment. It is not stored, and 0 until it was read."""
-    unfinished_switch: Progress | None = None
+    switch_record: Progress | None = None
     """The cluster's record of an `ops database switch`. It is not stored here either."""
 
     def revision(self, number: int) -> Revision:
@@ -273,6 +273,33 @@ class History(Stored):
         since = next((run.number for run in complete if run.action != "targeted"), 0)
         later = [run for run in self.revisions if run.number > since and not run.has_succeeded]
         return [*(run for run in self.unfinished_deploys if run.number < since), *later]
+
+    @property
+    def unfinished_switch(self) -> Progress | None:
+        """The cluster's record of a switch. Without one, the last switch among unfinished runs."""
+        runs = [run for run in self.unfinished_deploys if run.action == "switch"]
+        if self.switch_record or not runs:
+            return self.switch_record
+        run = runs[-1]
+        wanted = self.switch_to(run, str(run.code_of or run.commit))
+        return Progress(switch=wanted, database=run.database, revision=run.number)
+
+    def switch_to(self, revision: Revision, code: str) -> Switch:
+        """Return the arguments of a switch to the database of a revision with a stored release."""
+        host, _, name = revision.database.partition("/")
+        used = [run.database for run in (self.switch_record, *self.revisions) if run]
+        if all(database.startswith(f"{host}/") for database in used if database):
+            return Switch(name=name, code=code)
+        direct_host = value(self.release_of(revision).settings, DIRECT_HOST) or ""
+        return Switch(name=name, code=code, host=host, direct_host=direct_host)
+
+    def switch_away_from(self, database: str) -> Revision | None:
+        """Return the last switch, if this database was used before it, and is no longer live."""
+        last = next((run for run in reversed(self.revisions) if run.action == "switch"), None)
+        if not last or database in ("", last.database, *(run.database for run in self.live)):
+            return None
+        earlier = {run.database for run in self.revisions if run.number < last.number}
+        return last if database in earlier else None
 
     @property
     def interrupted_rebuild(self) -> Revision | None:
@@ -347,14 +374,14 @@ class History(Stored):
     def abandoned(self) -> dict[str, Revision]:
         """The code that the operator has left and not redeployed, with the run that left it.
 
-        That run is a successful database switch, or a rollback, even if that did not finish.
+        That run is a switch that has taken effect, or a rollback, even if that did not finish.
         """
         abandoned: dict[str, Revision] = {}
         recent: set[str] = set()
         for revision in self.revisions:
             if revision.release and revision.action == "rollback":
                 abandoned |= dict.fromkeys(without(recent, revision.code), revision)
-            if revision.action == "switch" and revision.has_succeeded:
+            if revision.action == "switch" and self._has_taken_effect(revision):
                 abandoned |= dict.fromkeys(
                     self._newer_code(revision.code_of, revision.number), revision
                 )
@@ -366,6 +393,14 @@ class History(Stored):
             if revision.cause != "platform":  # Otherwise nothing speaks against its commits.
                 recent.update(revision.commits.values())
         return abandoned
+
+    def _has_taken_effect(self, switch: Revision) -> bool:
+        """A rebuild onto the new database completes an unfinished switch too."""
+        for run in self.revisions:
+            if run.number >= switch.number and run.release and run.has_succeeded:
+                is_rebuilt = (run.action, run.database) == ("rebuild", switch.database)
+                return run is switch or is_rebuilt
+        return False
 
     def has_abandoned(self, code: Iterable[str]) -> bool:
         return bool(self.abandoned_by(code))
@@ -457,7 +492,7 @@ class History(Stored):
         return self.model_copy(update={"newest_in_cluster": number})
 
     def with_switch(self, progress: Progress | None) -> History:
-        return self.model_copy(update={"unfinished_switch": progress})
+        return self.model_copy(update={"switch_record": progress})
 
     def with_live(self, numbers: Collection[int]) -> History:
         """Return a copy of the history with `went_live` set on these unfinished deploys.

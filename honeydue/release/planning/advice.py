@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -18,6 +19,10 @@ class Step:
     command: str = ""
     dangers: tuple[str, ...] = ()
     """What the operator accepts by running the command."""
+
+    @property
+    def deploys_the_file(self) -> bool:
+        return bool(re.search(r"\bops deploy\b|\bpulumi (-C .+ )?up\b", self.command))
 
     def __str__(self) -> str:
         if self.purpose and self.command:

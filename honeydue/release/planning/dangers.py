@@ -101,9 +101,9 @@ def _unfinished_switch(plan: Plan) -> Iterator[Danger]:
     if progress and not plan.is_switch:
         yield Danger(
             DangerKind.UNFINISHED_SWITCH,
-            f"the unfinished database switch will be abandoned, and the services will start on "
-            f"{plan.release.database}",
-            Step("to finish the switch", progress.switch.command),
+            f"the unfinished switch to {progress.database} will be abandoned, and the services "
+            f"will start on {plan.release.database}",
+            Step("if the cluster still works, finish the switch first", progress.switch.command),
         )
 
 
@@ -220,7 +220,7 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
     ):
         return  # It undoes an unfinished switch.
     alternative = None
-    if not (plan.target or plan.is_switch or history.has_abandoned(intended.commits.values())):
+    if plan.operation.action == "deploy" and not history.has_abandoned(intended.commits.values()):
         alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
     for name, commit in (release.images | release.commits).items():
         if by := history.abandoned_by([commit]):

@@ -26,12 +26,12 @@ from honeydue.config.commits import is_same
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse, read_services
 from honeydue.config.models.base import INHERITED
-from honeydue.config.operation import Restore, RestoreAction
+from honeydue.config.operation import Deploy, Restore, RestoreAction
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.health.urls import set_login
 from honeydue.release.drift.detection import WORKLOADS, Drift
-from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history.history import CI, History, Origin, Revision
 from honeydue.release.history.release import Release
 from honeydue.release.history.switch import Progress, Switch
 from honeydue.release.planning import restore
@@ -91,7 +91,10 @@ def next_steps(situation: Situation) -> list[Track]:
         of_release = [found for found in of_release if not _may_be_a_nodes_fault(situation, found)]
     if of_release and (situation.cluster_responds or not of_nodes):
         causes.append(min(of_release, key=lambda finding: _rank(situation, finding)))
-    return [Track(cause, _advice_for(situation, cause)) for cause in causes]
+    return [
+        Track(cause, _without_a_stale_file(situation, _advice_for(situation, cause)))
+        for cause in causes
+    ]
 
 
 def render_tracks(tracks: Sequence[Track], after: str = "") -> str:
@@ -201,7 +204,11 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         wait = "wait for the running command; if it was killed, rerun it with --break-lock"
         return Advice([Step(wait)])
     if progress := situation.history.unfinished_switch:
-        return _during_a_switch(situation.history, progress, finding)
+        advice = _during_a_switch(situation.history, progress)
+        if finding.kind is Kind.POD and finding.fix and finding.change is None:
+            own = Step(f"to fix {finding.about}", finding.fix)
+            return replace(advice, steps=[own, *advice.steps])
+        return advice
     if situation.history.is_stale and finding.kind is not Kind.POD:
         return _on_a_stale_state(situation)
     if finding.kind in (Kind.POD, Kind.RELEASE):
@@ -213,11 +220,9 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
     return advice
 
 
-def _during_a_switch(history: History, progress: Progress, finding: Finding) -> Advice:
+def _during_a_switch(history: History, progress: Progress) -> Advice:
     """Only another switch keeps the services from using two databases."""
     steps, deployed = [], history.deployed
-    if finding.kind is Kind.POD and finding.fix and finding.change is None:
-        steps.append(Step(f"to fix {finding.about}", finding.fix))
     has_failed = any(run.number >= progress.revision for run in history.failures.values())
     if has_failed:
         steps.append(Step("if you have corrected the cause", progress.switch.command))
@@ -232,14 +237,10 @@ def _during_a_switch(history: History, progress: Progress, finding: Finding) -> 
 
 def _switch_back(history: History, progress: Progress) -> Switch:
     deployed = history.restorable[-1]
-    host, _, name = deployed.database.partition("/")
     has_run = any(run.action == "switch" and run.has_started for run in history.unfinished_deploys)
     keep_redis = progress.switch.keep_redis or not has_run
-    back = Switch(name=name, code=str(deployed.number), keep_redis=keep_redis)
-    if progress.database.startswith(f"{host}/"):
-        return back
-    direct_host = changes.value(history.config, changes.DIRECT_HOST) or ""
-    return back.model_copy(update={"host": host, "direct_host": direct_host})
+    back = history.switch_to(deployed, str(deployed.number))
+    return back.model_copy(update={"keep_redis": keep_redis})
 
 
 def _on_a_stale_state(situation: Situation) -> Advice:
@@ -263,7 +264,7 @@ def _rebuild(situation: Situation) -> Advice:
     interrupted = history.interrupted_rebuild
     if interrupted and not interrupted.rollback_to:  # The file may have been edited since.
         steps = []
-        if plan := _plan_of_the_file(situation, None):
+        if plan := _plan_of_the_file(situation, None, is_rebuild=True):
             steps.append(_with_consent(plan, "to resume the rebuild", f"{command} --from-file"))
         steps += _option(situation, intended, f"to resume it with {history.intended}", command)
         return Advice(steps or [Step("correct the stack file, then", command)], is_decision=True)
@@ -309,7 +310,9 @@ def _deploying(situation: Situation, fix: Step, change: Change) -> Advice:
     return Advice(list(dict.fromkeys(steps)), is_decision=True)
 
 
-def _plan_of_the_file(situation: Situation, release: Release | None) -> Plan | None:
+def _plan_of_the_file(
+    situation: Situation, release: Release | None, *, is_rebuild: bool = False
+) -> Plan | None:
     """Plan a deploy of the stack file, with a release's commits or its own. None if invalid."""
     config = situation.file or {}
     if release:
@@ -318,7 +321,8 @@ def _plan_of_the_file(situation: Situation, release: Release | None) -> Plan | N
         settings = parse(situation.stack, config)
     except SettingsError:
         return None
-    return Plan(situation.history, settings, drifts=situation.drifts, origin=situation.origin)
+    operation = Deploy(action="rebuild" if is_rebuild else "deploy")
+    return Plan(situation.history, settings, operation, situation.drifts, origin=situation.origin)
 
 
 def _before_the_cause(situation: Situation, service: str) -> Revision | None:
@@ -394,7 +398,9 @@ def _restore(situation: Situation, operation: Restore, purpose: str, command: st
 def _plan(situation: Situation, operation: Restore) -> Plan:
     file = situation.file or situation.history.infrastructure
     plan = restore.plan(situation.stack, situation.history, operation, file)
-    return replace(plan, drifts=situation.drifts, origin=situation.origin)
+    plan = replace(plan, drifts=situation.drifts, origin=situation.origin)
+    refuse_to_undo_a_switch(plan)
+    return plan
 
 
 def _option(situation: Situation, operation: Restore, purpose: str, command: str) -> Iterator[Step]:
@@ -424,7 +430,8 @@ def without_the_image(situation: Situation, rollback: Plan) -> Advice:
         purpose = f"to build the lost image of {rollback.target}, with the stack file's settings"
         steps.append(_with_consent(replace(plan, older_commits=older), purpose, line))
     purpose = f"to choose another rollback target than {rollback.target}"
-    return Advice([*steps, Step(purpose, suggest.ops("releases"))], is_decision=True)
+    steps.append(Step(purpose, suggest.ops("releases")))
+    return _without_a_stale_file(situation, Advice(steps, is_decision=True))
 
 
 def _with_consent(plan: Plan, purpose: str, command: str) -> Step:
@@ -443,8 +450,10 @@ def safer_steps(
 ) -> list[Step]:
     """Return the ways to avoid some of the dangers `found` in `plan`, which `command` would run."""
     steps = [danger.alternative for danger in found if danger.alternative]
-    if plan.history.unfinished_switch:  # Every other deploy or restore is as dangerous.
-        return list(dict.fromkeys(steps))
+    if plan.history.unfinished_switch:  # Every deploy, rollback and repair is refused.
+        return [step for step in dict.fromkeys(steps) if not step.deploys_the_file]
+    if plan.operation.is_rebuild and not plan.target and plan.history.intended:
+        steps.append(Step(f"to restore {plan.history.intended}, rerun it without --from-file"))
     situation = replace(situation, drifts=plan.drifts)
     if plan.target:
         steps += _keeping_manual_changes(situation, plan)
@@ -454,7 +463,7 @@ def safer_steps(
         else:
             others = code_only_steps(plan, situation.lost_images)
         steps += (step for step in others if {danger.text for danger in found} - set(step.dangers))
-    return list(dict.fromkeys(steps))
+    return list(_without_a_stale_file(situation, Advice(list(dict.fromkeys(steps)))).steps)
 
 
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
@@ -495,11 +504,65 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
 
 def _from_file(situation: Situation, plan: Plan, command: str) -> Iterator[Step]:
     """Offer to rebuild with the stack file's settings, but not with its failed commits."""
-    if other := _plan_of_the_file(situation, plan.release):
+    if other := _plan_of_the_file(situation, plan.release, is_rebuild=True):
         commits = restore.commits_to_set(situation.file or {}, plan.release.settings)
         purpose = f"to apply the stack file's settings to the code of {plan.target}"
         line = " && ".join([*restore.config_commands(commits), f"{command} --from-file"])
         yield _with_consent(other, purpose, line)
+
+
+# After a database switch
+
+
+def refuse_to_undo_a_switch(plan: Plan) -> None:
+    """Raise OpsError if the plan `undoes_a_switch`. No option overrides this."""
+    history, database = plan.history, plan.release.database
+    if not plan.undoes_a_switch:
+        return
+    if progress := history.unfinished_switch:
+        what = "nothing was changed: a database switch is unfinished"
+        raise OpsError(what, _during_a_switch(history, progress).render())
+    switch = history.switch_away_from(database)
+    assert switch
+    if plan.target:
+        steps = [step for step in code_only_steps(plan) if not step.deploys_the_file]
+    else:
+        situation = Situation(plan.settings.stack, history, drifts=plan.drifts, origin=plan.origin)
+        steps = list(_updating_the_file(situation, switch))
+    back = "to return to that database, and lose all writes since the switch, read"
+    steps.append(Step(back, suggest.ops("database switch --help")))
+    raise OpsError(
+        f"nothing was changed: this would return to {database}, "
+        f"but revision {switch.number} has switched to {switch.database}",
+        Advice(steps, is_decision=True).render(),
+    )
+
+
+def _without_a_stale_file(situation: Situation, advice: Advice) -> Advice:
+    """Replace the steps that would be refused, because the stack file predates a switch."""
+    if not any(step.deploys_the_file for step in advice.steps):
+        return advice
+    plan = _plan_of_the_file(situation, None)
+    switch = plan and situation.history.switch_away_from(plan.release.database)
+    if not switch:
+        return advice
+    steps: list[Step] = []
+    for step in advice.steps:
+        steps += _updating_the_file(situation, switch) if step.deploys_the_file else [step]
+    return Advice(list(dict.fromkeys(steps)), is_decision=True)
+
+
+def _updating_the_file(situation: Situation, switch: Revision) -> Iterator[Step]:
+    history = situation.history
+    push = f"to get the switch, have {switch.user} commit and push the stack file, then"
+    yield Step(push, suggest.git_pull())
+    operation = restore.intended(history, "rollback")
+    assert operation
+    assert history.intended
+    if situation.origin.directory != CI and history.intended.release not in history.failures:
+        purpose = "to write the release that should run into this stack file"
+        command = restore.rollback_command(history, operation)
+        yield from _option(situation, operation, purpose, command)
 
 
 # After a release that once ran has failed

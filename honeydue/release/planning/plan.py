@@ -53,6 +53,17 @@ class Plan:
         return self.operation.action == "switch"
 
     @property
+    def undoes_a_switch(self) -> bool:
+        """True if this run would abandon a switch, or return to a database that one has left.
+
+        It is then refused, unless it is a rebuild, which a switch may need first.
+        """
+        if self.is_switch or self.operation.is_rebuild:
+            return False
+        history = self.history
+        return bool(history.unfinished_switch or history.switch_away_from(self.release.database))
+
+    @property
     def code_only(self) -> bool:
         return isinstance(self.operation, Restore) and bool(self.operation.settings_from)
 

@@ -29,6 +29,7 @@ from honeydue.images.checkout import Checkout
 from honeydue.release.history import store
 from honeydue.release.history.history import History, Origin
 from honeydue.release.planning import restore
+from honeydue.release.planning.next_steps import refuse_to_undo_a_switch
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inspection import Inspection
 from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
@@ -43,6 +44,8 @@ class Request:
     """With this, the program reverts exactly the drift that the operator has seen."""
     state: State | None = None
     """With this, `ops` and the program share one export."""
+    only_outputs: bool = False
+    """True for a preview from which `ops` reads outputs. Its plan is never applied."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +56,7 @@ class Inputs:
     settings: Settings
     history: History
     previous: State
+    only_outputs: bool = False
 
     @staticmethod
     def of(
@@ -84,15 +88,21 @@ def read_inputs(request: Request) -> Inputs:
     overrides.refuse_for_a_real_stack(stack)
     operation = request.operation or with_skips(Deploy())
     previous = request.state or state.read()
-    return Inputs.of(stack, operation, previous, parsing.decoded(all_config()), load_settings)
+    inputs = Inputs.of(stack, operation, previous, parsing.decoded(all_config()), load_settings)
+    return replace(inputs, only_outputs=request.only_outputs)
 
 
 def make_plan(inputs: Inputs, inspection: Inspection, project: Path) -> Plan:
-    """Return what a run in the clone `project` will do. `ops` shows it, and the program runs it."""
+    """Return what a run in the clone `project` will do. `ops` shows it, and the program runs it.
+
+    Raises OpsError if the run is refused.
+    """
     history = inspection.applied_to(inputs.history)
     plan = Plan(
         history, inputs.settings, inputs.operation, inspection.drifts, origin=Origin.of(project)
     )
+    if not inputs.only_outputs:
+        refuse_to_undo_a_switch(plan)
     return replace(
         plan, older_commits=_older_commits(plan, project), zone_effects=_zone_effects(inputs)
     )

@@ -35,7 +35,7 @@ class Inspection:
     node_readiness: Mapping[str, bool] | None = None
     newest_revision: int = 0
     live_revisions: Mapping[str, int] = field(default_factory=dict)
-    unfinished_switch: switch.Progress | None = None
+    switch_record: switch.Progress | None = None
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
@@ -65,7 +65,7 @@ class Inspection:
         Kubernetes continues a rollout after `pulumi up` is interrupted, and the state may be stale.
         """
         history = history.with_newest_in_cluster(self.newest_revision)
-        return history.with_live(self.live_revisions.values()).with_switch(self.unfinished_switch)
+        return history.with_live(self.live_revisions.values()).with_switch(self.switch_record)
 
 
 def cluster_of(previous: State) -> Cluster | None:

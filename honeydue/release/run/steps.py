@@ -274,7 +274,7 @@ def prune(run: Run, cluster: Cluster, history: History, objects: ObjectNames) ->
     if plan.deploys:  # First, because the cleanup can fail.
         verified = history.revisions[-1].verification
         pulumi.log.info(f"{stacks.title(plan.settings.stack)} runs {history.deployed}. {verified}.")
-    if history.unfinished_switch and not plan.is_switch:  # This run has replaced it.
+    if history.switch_record and not plan.is_switch:  # A rebuild has abandoned it.
         switch.delete(cluster)
     _stop_removed_workloads(run, cluster, objects)
     if not plan.deploys:

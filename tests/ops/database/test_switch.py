@@ -112,7 +112,8 @@ def test_redis_is_emptied_again_if_the_old_database_was_used_since(
 ) -> None:
     kill_at(prod, damaged, "record", 2)
     damaged.program.ends["bbbbbbb"] = "is killed"
-    assert prod.ops("deploy --settings-only --allow-danger --no-rollback --yes")
+    damaged.program.edit({"environment.PENDING": "yes"})
+    assert prod.ops("rebuild --from-file --allow-danger --yes") == 4
     assert prod.ops(SWITCH) == 0
     assert damaged.events.count("flush") == 2
 
@@ -199,7 +200,7 @@ def test_every_later_commit_returns_only_as_a_danger(
     assert "Rolled back: bbbbbbb, ccccccc" in prod.output
 
     for command in ("rollback", "rollback 3"):
-        prod.refuses(f"{command} --yes", "DANGER")
+        prod.refuses(f"{command} --yes", "this would return to")
         assert "--code-only" not in prod.output
     for command in ("deploy bbbbbbb", "rollback 4 --code-only"):
         prod.refuses(f"{command} --yes", "It will migrate the restored data")

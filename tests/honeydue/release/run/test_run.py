@@ -417,3 +417,17 @@ def test_a_restore_continues_until_a_service_must_wait_for_a_failed_one(
     assert ("workloads-admin" in cluster.timeline) == ("api" not in crashing)
     assert (cluster.names(Ingress) == routes) == ("api" not in crashing)
     assert expected in error.value.what
+
+
+@pytest.mark.gate
+def test_pulumi_up_changes_nothing_with_a_database_that_a_switch_has_left(
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+) -> None:
+    wanted = operation.Deploy(action="switch", code_of=1, no_backup=True)
+    changes = (EVERYTHING, MIGRATES, env("POSTGRES_DB", "new"))
+    state = run(EVERYTHING, MIGRATES)
+    state = rerun(monkeypatch, *changes, state=state, operation=wanted, cluster=cluster)
+    cluster.timeline.clear()
+    with pytest.raises(OpsError, match="this would return to"):
+        rerun(monkeypatch, EVERYTHING, MIGRATES, state=state, cluster=cluster)
+    assert cluster.timeline == []
