@@ -14,9 +14,13 @@ from honeydue.config.operation import with_skips
 from honeydue.errors import OpsError
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import dangers
-from honeydue.release.planning.next_steps import code_only_steps
+from honeydue.release.planning.next_steps import code_only_steps, stay_or_go_back
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import choose_rollback, rollback_command
+from honeydue.release.planning.restore import (
+    AmbiguousRollbackError,
+    choose_rollback,
+    rollback_command,
+)
 from honeydue.release.planning.summary import render, summarize
 from ops.cluster.observed import Observed
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
@@ -55,7 +59,11 @@ def rollback(
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock, is_urgent=True)
     observed = Observed.of(stack)
-    operation = choose_rollback(observed.history, release, code_only=code_only)
+    try:
+        operation = choose_rollback(observed.history, release, code_only=code_only)
+    except AmbiguousRollbackError as error:
+        options = stay_or_go_back(observed.situation(stack), code_only=code_only)
+        raise OpsError(error.what, options.render() or suggest.ops("status")) from None
     plan = observed.plan(stack, with_skips(operation.model_copy(update={"no_verify": no_verify})))
 
     title = _show_plan(stack, plan, operation.revision)

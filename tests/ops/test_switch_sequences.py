@@ -26,6 +26,7 @@ class Switching(World):
     database: str = "first"
     """The database that the operator has last chosen."""
     is_switching: bool = False
+    is_a_trial: bool = False
 
     def run(self, line: str, clone: str = "laptop") -> Result:
         before = self.history
@@ -33,6 +34,8 @@ class Switching(World):
         self.accidents = []
         if line == "ops rollback" and not (result.code or before.unfinished_deploys):
             assert self.history.deployed_release != before.deployed_release, "32"
+        if result.code == 1 and self.has_servers and not self.is_a_trial:
+            try_the_advice(self, result.text)
         return result
 
 
@@ -112,8 +115,21 @@ def _first_world() -> Switching:
 
 
 def is_complete(purpose: str, command: str) -> bool:
-    is_manual = re.search("REVISION|--help|ops (logs|releases|database restore)", command)
+    is_manual = re.search(
+        "REVISION|--help|ops (logs|status|releases|database( restore|$))", command
+    )
     return "ops " in command and not (is_manual or purpose.endswith("then"))
+
+
+def try_the_advice(world: Any, refusal: str) -> None:
+    """No command that a refusal offers is refused too."""
+    for line in refusal.partition("  fix: ")[2].splitlines():
+        purpose, _, command = line.strip().rpartition(": ")
+        if is_complete(purpose, command) and not purpose.startswith("DANGER"):
+            trial = world.copy()
+            trial.is_a_trial = True
+            result = trial.run(command, world.clone)
+            assert result.code != 1, f"9: `{command}` was refused:\n{refusal}{result.text}"
 
 
 def follow_advice(world: Any) -> None:
@@ -155,6 +171,11 @@ def test_the_invariants_hold_for_each_event_after_a_switch(switch: str) -> None:
 
 def test_no_advice_deploys_a_stale_stack_file() -> None:
     play(["a switch", "a stale laptop", "a full Redis"])
+
+
+@pytest.mark.parametrize("switch", SWITCHES[:2])
+def test_a_rollback_after_a_failed_update_offers_nothing_that_crosses_a_switch(switch: str) -> None:
+    play([switch, "a failed firewall update", "a rollback"])
 
 
 @pytest.mark.gate

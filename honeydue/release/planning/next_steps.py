@@ -411,6 +411,23 @@ def _option(situation: Situation, operation: Restore, purpose: str, command: str
             yield _with_consent(plan, purpose, command)
 
 
+def stay_or_go_back(situation: Situation, *, code_only: bool) -> Advice:
+    """List the two things that a rollback without a revision could mean."""
+    history = situation.history
+    if progress := history.unfinished_switch:
+        return _during_a_switch(history, progress)
+    deployed = history.restorable[-1]
+    steps = list(_rollback(situation, deployed, f"to stay on {deployed}"))
+    if earlier := restore.earlier(history, deployed):
+        back = Restore(action="rollback", revision=earlier[0].number)
+        if code_only or history.switch_away_from(earlier[0].database):
+            with suppress(OpsError):
+                steps += code_only_steps(restore.plan(situation.stack, history, back, {}))
+        else:
+            steps += _rollback(situation, earlier[0], f"to go back to {earlier[0]}")
+    return _without_a_stale_file(situation, Advice(steps, is_decision=True))
+
+
 def without_the_image(situation: Situation, rollback: Plan) -> Advice:
     """List the alternatives to a rollback whose image the registry has lost."""
     release, steps = rollback.release, []

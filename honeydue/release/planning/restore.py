@@ -19,6 +19,16 @@ from honeydue.release.history.release import Release
 from honeydue.release.planning.plan import Plan
 
 
+class AmbiguousRollbackError(OpsError):
+    """Undoing the unfinished run would keep the deployed release, which may be the bad one."""
+
+    def __init__(self, unfinished: Revision) -> None:
+        super().__init__(
+            f"nothing was changed: revision {unfinished.number} ({unfinished.action}) is "
+            "unfinished, but has not changed the release, so specify a revision"
+        )
+
+
 def intended(history: History, action: RestoreAction) -> Restore | None:
     """Return the operation that restores `History.intended`, or None if there is none."""
     if not (revision := history.intended):
@@ -35,7 +45,8 @@ def choose_rollback(
     """Return the operation that `ops rollback` runs. Raises OpsError.
 
     `wanted` is the revision number or Git commit that the operator specified, if any. By default,
-    a rollback restores the intended release after an unfinished run, and otherwise goes back one.
+    a rollback goes back one release, or restores the intended one after an unfinished deploy.
+    Raises AmbiguousRollbackError after any other unfinished run.
     """
     if not (operation := intended(history, "rollback")):
         what = "there is nothing to roll back to: no deploy has succeeded"
@@ -43,19 +54,14 @@ def choose_rollback(
     if not wanted and any(run.action == "rollback" for run in history.failures.values()):
         what = "the release of your last rollback is unable to run, so specify a revision"
         raise OpsError(what, f"to see your options: {suggest.ops('status')}")
-    if wanted or not _has_work_to_undo(history):
+    if wanted or not history.unfinished_runs:
         target = _find(history, wanted) if wanted else _previous(history)
         operation = Restore(action="rollback", revision=target.number)
+    elif not any(run.has_started or run.action == "rollback" for run in history.unfinished_deploys):
+        raise AmbiguousRollbackError(history.unfinished_runs[-1])
     if code_only and not operation.settings_from:
         return operation.model_copy(update={"settings_from": history.live[-1].number})
     return operation
-
-
-def _has_work_to_undo(history: History) -> bool:
-    """A failed repair or rebuild of the deployed release leaves nothing for a rollback to undo."""
-    return any(
-        run.release or run.action not in ("repair", "rebuild") for run in history.unfinished_runs
-    )
 
 
 def rollback_command(history: History, operation: Restore, *, no_verify: bool = False) -> str:

@@ -84,10 +84,9 @@ def test_repeated_rollbacks_skip_releases_that_were_rolled_back() -> None:
     assert production.plan_rollback("badbad0123").release.commit == "badbad0"
 
 
-@pytest.mark.parametrize("edit", [{"release": "badbad0"}, {"dns.ssl": "full"}])
-def test_after_a_failed_run_a_rollback_applies_the_deployed_release(edit: dict[str, Any]) -> None:
+def test_after_a_failed_deploy_a_rollback_applies_the_deployed_release() -> None:
     production = after({"release": "bbbbbbb"}, {})
-    plan = production.plan(edited(FIRST, edit))
+    plan = production.plan(edited(FIRST, {"release": "badbad0"}))
     for failed in (production.run(plan, "fails"), production.run(plan, "is killed")):
         assert failed.plan_rollback().target == production.history.deployed
         with pytest.raises(OpsError, match="3 is not one of the last"):
@@ -317,7 +316,8 @@ def test_a_routes_new_password_is_live_before_any_rollout() -> None:
 def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
     production = after({"release": "bbbbbbb"}, {})
     production = production.run(production.plan_restore("rebuild", FIRST), "fails")
-    assert production.plan_rollback().release.commit == "bbbbbbb"
+    with pytest.raises(OpsError, match="specify a revision"):
+        production.plan_rollback()
 
 
 @pytest.mark.parametrize("edit", [{"replicas": 0}, {"replicas": 1, "singleton": True}])

@@ -1,0 +1,53 @@
+"""Test which release `ops rollback` chooses, and what it does to Redis."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pytest
+
+from honeydue.errors import OpsError
+from honeydue.release.planning.plan import Plan
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.releases import TIME
+
+FIREWALL = {"operator.apiCidrs": ["203.0.113.7/32", "198.51.100.9/32"]}
+MEMORY = "redis.memory"
+
+
+@pytest.fixture
+def program(prod: FakeProduction) -> FakeProgram:
+    program = FakeProgram(prod)
+    program.up({"release": "bbbbbbb", "services.api.calls": ["redis"]})
+    return program
+
+
+def kill_early(prod: FakeProduction, plan: Plan) -> None:
+    prod.set_history(plan.started([], TIME))
+
+
+def test_after_a_failed_update_of_the_firewall_the_operator_chooses(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.ends["bbbbbbb"] = "times out"
+    with pytest.raises(OpsError):
+        program.up(FIREWALL)
+    prod.refuses("rollback --yes", "specify a revision")
+    assert re.findall("ops (rollback.*)", prod.output) == ["rollback 2", "rollback 1"]
+    prod.refuses("rollback --code-only --yes", "ops rollback 1 --code-only\n")
+    assert prod.ops("rollback 1 --yes") == 0
+    assert program.running() == "aaaaaaa"
+
+
+@pytest.mark.parametrize("edit", [{"release": "ccccccc"}, {MEMORY: "1Gi"}])
+def test_after_a_deploy_that_started_no_service_the_advice_has_the_number(
+    prod: FakeProduction, program: FakeProgram, edit: dict[str, Any]
+) -> None:
+    program.edit(edit)
+    kill_early(prod, program.plan_of_the_file())
+    prod.refuses("rollback --yes", "specify a revision")
+    assert "ops rollback 2\n" in prod.findings()[0]["fix"]
+    assert prod.ops("rollback 2 --yes") == 0
+    assert (program.running(), program.history.unfinished_runs) == ("bbbbbbb", [])
