@@ -178,7 +178,7 @@ def _roll_back(stack: Stack, clock: Clock, *, no_verify: bool) -> Outcome:
     plan = observed.plan(stack, operation.model_copy(update={"no_verify": no_verify}))
     clock.say_once(f"rolling back to {plan.target}")
     for label, text in summarize(plan):
-        if label is Label.MIGRATION:
+        if label in (Label.MIGRATION, Label.REDIS):
             clock.say_once(text)
     clock.allow_repeats()
     try:

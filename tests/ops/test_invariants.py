@@ -160,6 +160,10 @@ def undoes(old: Any, current: Any, new: Any) -> bool:
     return bool(new == old != current)
 
 
+def mebibytes(release: Values) -> int:
+    return int((release[REDIS] or "256Mi").removesuffix("Mi"))
+
+
 def expected_dangers(world: Checked, run: Run) -> dict[DangerKind, object]:
     new = values(run.plan.settings.config, SETTINGS)
     places = range(-1 if run.plan.code_only else -world.live, 0)
@@ -182,6 +186,7 @@ def expected_dangers(world: Checked, run: Run) -> dict[DangerKind, object]:
         DangerKind.LOST_PROTECTION: any(old[GUARD] for old in live) and not new[GUARD],
         DangerKind.REMOVED_HOST: any(old[HOSTS] != new[HOSTS] for old in live),
         DangerKind.REMOVED_SAFEGUARD: now[BACKUPS] and not new[BACKUPS],
+        DangerKind.SMALLER_REDIS: mebibytes(new) < mebibytes(world.deployed),
         DangerKind.ROLLED_BACK_COMMIT: is_rolled_back,
         DangerKind.OLDER_COMMIT: is_older and not is_rolled_back,
         DangerKind.STALE_FILE: reverted,
@@ -401,6 +406,7 @@ def new_values(world: Checked, paths: Sequence[str], flaw: Flaw | None, clone: s
         GUARD: None if file[GUARD] else PASSWORD,
         HOSTS: [f"api{step}"],
         FIREWALL: [*file[FIREWALL], f"192.0.2.{step}/32"],
+        REDIS: f"{256 + step}Mi",
         BACKUPS: None,
     }
     return {path: new[path] for path in paths if path != COMMIT}
@@ -521,6 +527,8 @@ MORE: Final[dict[str, Event]] = {
     **EVENTS,
     **OUTAGES,
     "a commit with another route": commit(GUARD, HOSTS),
+    "a commit with a larger Redis": commit(REDIS),
+    "a crashing commit with a larger Redis": commit(REDIS, flaw="api crashes"),
     "a variable": lambda world: deploy(world, COLOR),
     "a restore and a rotation": lambda world: up(world, DATABASE, SECRET),
     "half a restore": lambda world: up(world, COMMIT, DATABASE, GUARD, flaw="worker crashes"),
@@ -579,6 +587,7 @@ def test_the_invariants_hold_after_each_event(event: str) -> None:
         ("a release that fails later", "lost images", "a rollback"),
         ("a restore and a rotation", "lost images", "a release that fails later"),
         ("a dead node", "a rebuild that is killed", "a release that fails later"),
+        ("a commit with a larger Redis", "a release that fails later", "a rollback"),
     ],
 )
 def test_the_invariants_hold_on_a_bad_day(names: Sequence[str]) -> None:

@@ -16,6 +16,7 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.models import middlewares, services
 from honeydue.config.models.database import Connection
 from honeydue.config.models.images import Digests
+from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import REDIS, Service
 from honeydue.config.models.settings import Settings
 
@@ -109,6 +110,13 @@ class Release(Stored):
     @property
     def hosts(self) -> set[str]:
         return {route.partition("/")[0] for route in self.routes}
+
+    @property
+    def redis(self) -> RedisSettings | None:
+        """Redis's memory limit. None if no service calls Redis."""
+        if REDIS not in self.pods:
+            return None
+        return RedisSettings(memory=json.loads(self.pods[REDIS])["memory"])
 
     def replaces_pods_of(self, old: Release, name: str) -> bool:
         """Return True if deploying this release over `old` replaces the pods of workload `name`."""

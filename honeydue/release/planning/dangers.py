@@ -48,6 +48,7 @@ class DangerKind(Enum):
     DELETED_RESOURCE = auto()
     SECOND_CLUSTER = auto()
     SHARED_ZONE = auto()
+    SMALLER_REDIS = auto()
 
 
 class Danger(NamedTuple):
@@ -77,7 +78,7 @@ def dangers(plan: Plan) -> list[Danger]:
         found += _lost_protections(live, plan.release)
         for host in sorted(live.hosts - plan.release.hosts):
             found.append(Danger(DangerKind.REMOVED_HOST, f"host {host} will be removed"))
-    found += _removed_safeguards(plan)
+    found += [*_removed_safeguards(plan), *_smaller_redis(plan)]
     found += _new_backup_password(plan)
     if plan.target:
         found += [*_lost_fixes(plan), *_targeted_changes(plan), *_rebuild_from_file(plan)]
@@ -192,6 +193,12 @@ def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
         was_on = is_configured(plan.history.infrastructure, path)
         if was_on and not is_configured(plan.settings.config, path):
             yield Danger(DangerKind.REMOVED_SAFEGUARD, f"the {name} will be removed")
+
+
+def _smaller_redis(plan: Plan) -> Iterator[Danger]:
+    """An unfinished deploy's size does not count, so that its automatic rollback proceeds."""
+    if text := plan.redis_shrinkage(plan.history.restorable[-1:]):
+        yield Danger(DangerKind.SMALLER_REDIS, text)
 
 
 def _new_backup_password(plan: Plan) -> Iterator[Danger]:

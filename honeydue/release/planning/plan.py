@@ -168,6 +168,17 @@ class Plan:
         stored = [revision for revision in revisions if revision.release in self.history.releases]
         return [name for name in templates if any(differs(name, revision) for revision in stored)]
 
+    def redis_shrinkage(self, revisions: Sequence[Revision]) -> str:
+        """Return a warning if one of these revisions gave Redis more memory, or else ""."""
+        new = self.release.redis
+        earlier = [old.redis for old in self.history.releases_of(revisions) if old.redis]
+        old = max(earlier, key=lambda redis: redis.mebibytes, default=None)
+        if not (old and new and old.mebibytes > new.mebibytes):
+            return ""
+        return (
+            f"Redis will shrink from {old.memory} to {new.memory}, and fail if its data is larger"
+        )
+
     @property
     def migrations(self) -> list[Service]:
         """The `preDeploy` jobs (usually database migrations) that this deploy must run.

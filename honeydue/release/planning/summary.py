@@ -39,6 +39,7 @@ class Label(StrEnum):
     RELEASE = "release"
     EGRESS = "egress"
     MIGRATION = "migration"
+    REDIS = "memory"
     VERIFY = "verify"
 
 
@@ -60,6 +61,8 @@ def summarize(plan: Plan) -> list[Line]:
     ]
     if target := plan.target or _returns_to(plan):
         lines += _restore(plan, target)
+    if text := plan.redis_shrinkage(plan.history.unfinished_deploys):
+        lines.append((Label.REDIS, text))
     if plan.reverts_drift:
         lines += _drift(plan)
     for revision in plan.history.unfinished_deploys[-3:]:

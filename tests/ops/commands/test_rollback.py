@@ -51,3 +51,25 @@ def test_after_a_deploy_that_started_no_service_the_advice_has_the_number(
     assert "ops rollback 2\n" in prod.findings()[0]["fix"]
     assert prod.ops("rollback 2 --yes") == 0
     assert (program.running(), program.history.unfinished_runs) == ("bbbbbbb", [])
+
+
+def test_a_smaller_redis_is_dangerous_and_code_only_keeps_its_size(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up({"release": "ccccccc", MEMORY: "512Mi"})
+    prod.refuses("rollback --yes", "DANGER: Redis will shrink from 512Mi to 256Mi")
+    assert "ops rollback 2 --code-only\n" in prod.output
+    assert prod.ops("rollback 2 --code-only --yes") == 0
+    assert (program.running(), program.running(MEMORY)) == ("bbbbbbb", "512Mi")
+    program.edit({MEMORY: "300Mi"})
+    prod.refuses("deploy --settings-only --yes", "DANGER: Redis will shrink")
+
+
+def test_the_automatic_rollback_shrinks_redis_and_says_so(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.edit({MEMORY: "1Gi"})
+    program.ends["ccccccc"] = "fails halfway"
+    assert prod.ops("deploy ccccccc --yes") == 3
+    assert "Redis will shrink from 1Gi to 256Mi" in prod.output
+    assert program.running(MEMORY) is None

@@ -485,7 +485,7 @@ def test_reverting_another_clones_change_is_dangerous(
         assert str(danger.alternative).endswith("git pull --autostash")
     assert not dangers(production.plan(edited(FIRST, first), CI)), "it is that clone's own change"
     pulled = production.run(
-        production.plan(edited(FIRST, first | theirs | {"redis.memory": "1Gi"}))
+        production.plan(edited(FIRST, first | theirs | {"redis.memory": "64Mi"}))
     )
     assert not dangers(pulled.plan(edited(FIRST, first | ours))), "this clone has run since"
 
