@@ -18,15 +18,11 @@ from honeydue.release.run.run import Run
 def recording_failure(
     run: Run, revision: Recorder, rollouts: Rollouts | None = None
 ) -> Iterator[None]:
-    """After an OpsError, mark the revision `failed`, save pod logs, and add the next steps."""
+    """Mark the revision `failed` after an error. Add pod logs and the next steps to an OpsError."""
     try:
         yield
     except OpsError as error:
-        if rollouts:
-            revision.note_live(rollout.live_revisions(rollouts.finished).values())
-            revision.note_rollouts(rollouts.complete, rollouts.under_way)
-        with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
-            revision.record_failure(error)
+        _record(revision, rollouts, error)
         what = error.what
         if rollouts and run.plan.target and revision.phase == "rollout":
             what = "\n  ".join([what, *rollouts.describe_restore()])
@@ -41,3 +37,14 @@ def recording_failure(
             )
             fix = render_tracks(next_steps(now), fix) or suggest.ops("status")
         raise OpsError(what, fix) from None
+    except Exception as bug:  # Its message may contain a secret.
+        _record(revision, rollouts, OpsError(f"a step has raised {type(bug).__name__}"))
+        raise
+
+
+def _record(revision: Recorder, rollouts: Rollouts | None, error: OpsError) -> None:
+    if rollouts:
+        revision.note_live(rollout.live_revisions(rollouts.finished).values())
+        revision.note_rollouts(rollouts.complete, rollouts.under_way)
+    with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
+        revision.record_failure(error)
