@@ -21,6 +21,7 @@ from honeydue.config.models.preset import ENVIRONMENT, SECRETS
 from honeydue.config.models.services import MountedFile, ServiceConfig
 
 Fields = Mapping[Place, FieldInfo]
+UNKNOWN: Final = "is unknown"
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
 _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
 
@@ -116,7 +117,7 @@ def _explain_section_error(
     """
     place, cause, suggestion = error
     if names not in known:
-        return "is unknown", _rename_or_remove(place, names, known, stack)
+        return UNKNOWN, _rename_or_remove(place, names, known, stack)
     if keys := _keys_in(names, known):
         return cause, f"correct {names[-1]} in Pulumi.{stack}.yaml; valid keys: {', '.join(keys)}"
     return cause, _set_field(place, known[names], suggestion, stack)

@@ -10,12 +10,13 @@ from honeydue import suggest
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Change, Config
 from honeydue.config.commits import is_among
-from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.messages import UNKNOWN, SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.errors import OpsError
 from honeydue.release.history.history import KEPT, History, Revision
 from honeydue.release.history.release import Release
+from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.plan import Plan
 
 
@@ -126,6 +127,10 @@ def plan(stack: str, history: History, operation: Restore, file: Config) -> Plan
     try:
         settings = parse(stack, _config(stack, history, operation, file))
     except SettingsError as error:
+        for problem in error.problems:
+            is_of_a_release = release_settings.is_release_setting(problem.setting)
+            if problem.cause == UNKNOWN and (operation.is_rollback or is_of_a_release):
+                raise _unknown_setting(history, operation, problem.setting) from None
         if not operation.is_rollback:
             raise OpsError(str(error)) from None
         problem = error.problems[0]
@@ -141,6 +146,22 @@ def plan(stack: str, history: History, operation: Restore, file: Config) -> Plan
         deploy = suggest.ops("deploy --settings-only")
         raise OpsError(what, f"restore the old honeydue:dns settings, then: {deploy}")
     return result
+
+
+def _unknown_setting(history: History, operation: Restore, setting: str) -> OpsError:
+    """Name the version of this repository that has stored a setting which this one rejects."""
+    writer = history.revision(operation.settings_revision)
+    if not release_settings.is_release_setting(setting):
+        name = changes.short_name(setting)
+        writers = [run for run in history.revisions if name in run.changed]
+        writer = writers[-1] if writers else history.restorable[-1]
+    version = writer.repository or f"the version that was current on {writer.time[:10]}"
+    steps = [
+        Step(f"rerun the command in this repository at {version}"),
+        Step("if that is newer than yours", f"{suggest.git_pull()} && {suggest.make('setup')}"),
+    ]
+    what = f"this clone does not know {setting}, which {writer} has stored"
+    return OpsError(what, Advice(steps).render())
 
 
 def _config(stack: str, history: History, operation: Restore, file: Config) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from honeydue.config import changes
 from honeydue.errors import OpsError
 from honeydue.release.planning.plan import Plan
 from tests.support.fake_production import FakeProduction
@@ -73,3 +74,18 @@ def test_the_automatic_rollback_shrinks_redis_and_says_so(
     assert prod.ops("deploy ccccccc --yes") == 3
     assert "Redis will shrink from 1Gi to 256Mi" in prod.output
     assert program.running(MEMORY) is None
+
+
+def test_an_unknown_stored_setting_names_the_commit_that_knows_it(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    history = program.history.with_results(repository="1234abc")
+    release = history.releases[2]
+    newer = changes.applied(release.settings, {"honeydue:services.api.sidecar": "on"})
+    releases = history.releases | {2: release.model_copy(update={"settings": newer})}
+    prod.set_history(history.model_copy(update={"releases": releases}))
+    for command in ("rollback 2", "rollback 1 --code-only", "repair"):
+        prod.refuses(f"{command} --yes", "in this repository at 1234abc")
+    stored = history.infrastructure | {"honeydue:webhook": "on"}
+    prod.set_history(history.model_copy(update={"infrastructure": stored}))
+    prod.refuses("rollback --yes", "in this repository at 1234abc")
