@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
@@ -200,19 +200,17 @@ class Plan:
     def takes_a_backup(self) -> bool:
         if self.operation.no_backup or not self.settings.database.backups:
             return False
-        return bool(self.migrations) or self._may_migrate_on_startup
-
-    @property
-    def _may_migrate_on_startup(self) -> bool:
-        """True if this deploy starts new code that could migrate the database when it starts.
-
-        This is assumed of any service that gets a new image and has secrets, because the secrets
-        may include database credentials. Without a history, all code is new, because the database
-        may be older than the state.
-        """
+        # Without a history, all code is new, because the database may be older than the state.
         running = self.history.deployed_release.images if self.history.deployed_release else {}
+        return bool(self.migrations) or self.may_migrate_on_startup(running)
+
+    def may_migrate_on_startup(self, other_images: Mapping[str, str]) -> bool:
+        """Return True if a change between these images and this plan's may migrate the database.
+
+        This is assumed of any service with secrets, which may include database credentials.
+        """
         return any(
-            self.release.images[name] != running.get(name)
+            self.release.images[name] != other_images.get(name)
             for name, service in self.settings.services.items()
             if self.settings.secret_values_of(service)
         )

@@ -218,15 +218,25 @@ def later_schema_changes(history: History, target: int, database: str) -> list[R
     These are the revisions that ran a `preDeploy` job. If there are none, return the revisions that
     took a backup, because their new images may have migrated the database on startup.
     """
-    since = history.source_of(history.revision(target)).number
-    later = [
-        revision
-        for revision in history.revisions
-        if revision.number > since and revision.database == database
-    ]
+    later = _later_runs(history, target, database)
     if migrated := [revision for revision in later if revision.migrations]:
         return migrated
     return [revision for revision in later if revision.backup]
+
+
+def first_startup_migration(plan: Plan, target: int) -> Revision | None:
+    """Return the oldest deploy after `target` whose code may have migrated without `preDeploy`."""
+    for run in _later_runs(plan.history, target, plan.release.database):
+        has_other_code = run.backup or plan.may_migrate_on_startup(run.images)
+        if has_other_code and run.has_started and not (run.rollback_to or run.migrations):
+            return run
+    return None
+
+
+def _later_runs(history: History, target: int, database: str) -> list[Revision]:
+    since = history.source_of(history.revision(target)).number
+    later = [run for run in history.revisions if run.number > since and run.release]
+    return [run for run in later if run.database == database]
 
 
 def with_admin_emails(config: Config, emails: Sequence[str]) -> dict[str, Any]:

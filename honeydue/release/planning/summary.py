@@ -17,7 +17,7 @@ from honeydue.config.models import order, preset
 from honeydue.config.models.settings import Settings
 from honeydue.release.history.history import Revision
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.restore import later_schema_changes
+from honeydue.release.planning.restore import first_startup_migration, later_schema_changes
 
 Line = tuple[str, str]
 """One line of the summary of planned changes: a label, such as `backup`, and its text."""
@@ -212,8 +212,13 @@ def _restore(plan: Plan, target: Revision) -> Iterator[Line]:
         if revision.number > target.number and revision.rerendered and revision.has_succeeded:
             names = ", ".join(revision.rerendered)
             yield "update", f"{names} will keep what {revision} changed outside the release"
+    if first := first_startup_migration(plan, target.number):
+        yield Label.MIGRATION, f"{first} may have migrated at startup. {_backup_before(first)}"
     for revision in later_schema_changes(plan.history, target.number, plan.release.database):
         if revision.migrations:
-            backup = f"Backup {revision.backup}" if revision.backup else "No backup"
-            text = f"{revision} ran a migration, which will not be reverted. {backup} preceded it"
-            yield Label.MIGRATION, text
+            text = f"{revision} ran a migration, which will not be reverted"
+            yield Label.MIGRATION, f"{text}. {_backup_before(revision)}"
+
+
+def _backup_before(revision: Revision) -> str:
+    return f"Backup {revision.backup} preceded it" if revision.backup else "No backup preceded it"

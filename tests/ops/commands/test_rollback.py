@@ -12,6 +12,7 @@ from honeydue.errors import OpsError
 from honeydue.release.planning.plan import Plan
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
+from tests.support.fake_workloads import add_database
 from tests.support.releases import TIME
 
 FIREWALL = {"operator.apiCidrs": ["203.0.113.7/32", "198.51.100.9/32"]}
@@ -89,3 +90,21 @@ def test_an_unknown_stored_setting_names_the_commit_that_knows_it(
     stored = history.infrastructure | {"honeydue:webhook": "on"}
     prod.set_history(history.model_copy(update={"infrastructure": stored}))
     prod.refuses("rollback --yes", "in this repository at 1234abc")
+
+
+@pytest.mark.parametrize("backup", ["Backup backup3", "No backup"])
+def test_a_rollback_names_the_oldest_deploy_that_may_have_migrated_at_startup(
+    prod: FakeProduction, backup: str
+) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    if backup == "No backup":
+        program.edit({"database.backups": False})
+    program.up({"services.api.database": {"URL": "url"}})
+    for edit in ({"release": "bbbbbbb"}, {"release": "ccccccc"}, {"environment.COLOR": "red"}):
+        program.up(edit)
+    assert prod.ops("rollback --dry-run") == 0
+    assert "migrated" not in prod.output
+    assert prod.ops("rollback 2 --dry-run") == 0
+    (line,) = re.findall("migration +(.*)", prod.output)
+    assert line == f"revision 3 (bbbbbbb) may have migrated at startup. {backup} preceded it"
