@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -122,12 +122,12 @@ class Canary:
 
     def _reject_path(self, failure: Failure, sample: _Sample) -> None:
         name = self.service.name
-        statuses = Counter(response.status for response in failure.responses)
-        counts = ", ".join(f"{count} times {status}" for status, count in statuses.most_common())
         what = (
             f"{name}: the canary was rejected, because it does not respond to {failure.path} "
-            f"with a 2xx status\n  new pod:  {counts or 'no response'}"
+            f"with a 2xx status\n  new pod:  {_count_statuses(failure.responses)}"
+            f"\n  old pods: {_count_statuses(failure.of_old_pods)}"
         )
+        statuses = [response.status for response in failure.responses]
         error = evidence.explain(self.cluster, what, sample.new_pods)
         error.what += smoke_test.advice(name, statuses, failure.rejects_login, self.anyway)
         raise error
@@ -141,6 +141,11 @@ class Canary:
                 f"{name}: the canary gave no conclusive response to {', '.join(probe.unchecked)}, "
                 "so the smoke test after the rollout will decide."
             )
+
+
+def _count_statuses(responses: Sequence[Request]) -> str:
+    counts = Counter(response.status for response in responses).most_common()
+    return ", ".join(f"{count} times {status}" for status, count in counts) or "no response"
 
 
 def unreadable_log(name: str) -> str:
