@@ -402,6 +402,11 @@ class History(Stored):
                 return run is switch or is_rebuilt
         return False
 
+    def has_rejected(self, commit: str) -> bool:
+        """Return True if the last run with this commit failed through its release's fault."""
+        runs = [run for run in self.revisions if is_among(commit, run.commits.values())]
+        return bool(runs) and runs[-1].cause == "release"
+
     def has_abandoned(self, code: Iterable[str]) -> bool:
         return bool(self.abandoned_by(code))
 

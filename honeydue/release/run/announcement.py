@@ -65,7 +65,8 @@ def preview_summary(plan: Plan, project: Path) -> list[Line]:
         if not is_same(before.get(service.name, commit), commit):
             lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
         head = checkout.head_after(commit)
-        if head and not (plan.is_switch or plan.history.has_abandoned([head])):
+        is_unwanted = plan.history.has_abandoned([head]) or plan.history.has_rejected(head)
+        if head and not (plan.is_switch or is_unwanted):
             option = "--path " if service.repository else ""
             command = (
                 f"pulumi config set -s {suggest.full_name(plan.settings.stack)} "

@@ -15,6 +15,8 @@ import httpx2
 import pytest
 
 from honeydue.release.drift import detection
+from honeydue.release.planning.summary import render
+from honeydue.release.run.announcement import preview_summary
 from honeydue.release.run.inspection import inspect_cluster
 from ops import cli
 from tests.support.fake_production import CLOUDFLARE, HETZNER, RECORD, FakeProduction
@@ -315,27 +317,43 @@ def test_service_selects_a_repository_and_settings_only_keeps_the_commits_of_all
     assert cli.main(["deploy", "bbbbbbb", "--settings-only", "--yes"]) == 2
 
 
+def git(prod: FakeProduction, *words: str) -> str:
+    command = ["git", "-C", str(prod.folder), "-c", "user.name=a", "-c", "user.email=a@b.c"]
+    return subprocess.check_output([*command, *words], text=True).strip()
+
+
+def commit(prod: FakeProduction, message: str) -> str:
+    git(prod, "init", "--quiet")
+    git(prod, "commit", "--allow-empty", "--no-gpg-sign", "--message", message)
+    return git(prod, "rev-parse", "--short=7", "HEAD")
+
+
+def test_a_preview_suggests_the_checked_out_commit_unless_it_was_rejected(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    def preview() -> str:
+        return render(preview_summary(program.plan_of_the_file(), prod.folder))
+
+    program.up({"release": commit(prod, "running"), "app.path": "."})
+    head = commit(prod, "crashes")
+    assert f"honeydue:release {head}" in preview()
+    program.ends[head] = "fails"
+    assert prod.ops("deploy --yes") == 3
+    assert head not in preview()
+
+
 def test_an_ancestor_of_the_running_commit_is_dangerous(
     prod: FakeProduction, program: FakeProgram
 ) -> None:
-    def git(*words: str) -> str:
-        command = ["git", "-C", str(prod.folder), "-c", "user.name=a", "-c", "user.email=a@b.c"]
-        return subprocess.check_output([*command, *words], text=True).strip()
-
-    def commit(message: str) -> str:
-        git("commit", "--allow-empty", "--no-gpg-sign", "--message", message)
-        return git("rev-parse", "--short=7", "HEAD")
-
-    git("init", "--quiet")
-    skipped, running = commit("never deployed"), commit("running")
-    git("reset", "--hard", skipped)
-    sibling = commit("on another branch")
+    skipped, running = commit(prod, "never deployed"), commit(prod, "running")
+    git(prod, "reset", "--hard", skipped)
+    sibling = commit(prod, "on another branch")
     program.up({"release": running, "app.path": "."})
     prod.refuses(f"deploy {skipped} --yes", "ops deploy --settings-only")
     assert prod.ops("deploy --yes") == 0
     assert program.running() == sibling
     program.up(NEW)
-    prod.refuses(f"deploy {commit('before a fetch of bbbbbbb')} --yes", DANGER)
+    prod.refuses(f"deploy {commit(prod, 'before a fetch of bbbbbbb')} --yes", DANGER)
 
 
 def test_without_a_checkout_an_earlier_deploy_counts_as_older(prod: FakeProduction) -> None:
