@@ -75,7 +75,7 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     program.up({"database.name": "restored", "database.password": secure("a-rotated-one")})
     prod.refuses("rollback --yes", DANGER)
     suggestions = re.findall("ops rollback .*", prod.output)
-    assert suggestions == ["ops rollback 1 --code-only", "ops rollback --allow-danger"]
+    assert suggestions == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
     assert re.search("(?s)password will return.*database will change", prod.output)
     prod.refuses("rollback --code-only --yes", "already running")
 
