@@ -19,6 +19,7 @@ from typing import Final
 import httpx
 
 from honeydue.clients.https import HEADERS, trusted_cas
+from honeydue.health.requests import Counts
 from honeydue.health.urls import (
     Response,
     UrlCheck,
@@ -54,6 +55,16 @@ class UrlResult:
     """How to get a `blocked` URL checked, if that is known."""
     cluster: str = ""
     """During a move, `ops status` sets the cluster that serves this URL: "old" or "new"."""
+    series: Counts | None = None
+    """The failures of a required path, if this is the result of many requests."""
+
+    @property
+    def is_measured(self) -> bool:
+        return self.connected and not self.blocked
+
+    @property
+    def failures(self) -> Counts:
+        return self.series or Counts(int(bool(self.error)), 1)
 
     @property
     def reached_cluster(self) -> bool:

@@ -87,10 +87,16 @@ class Baseline:
         return Counts.of(without_the_worst_client(self.requests))
 
     def rejects(self, requests: Collection[Request]) -> bool:
-        """Return True if the alert's rule holds for these requests, and did not hold before."""
+        """Return True if the alert's rule holds for these requests, and did not hold before.
+
+        A steady error rate near the rule's threshold crosses it by chance. That does not count.
+        """
         if users_get_errors(self.requests) and (self.earlier is None or self.earlier.is_alarming):
             return False
-        return users_get_errors(requests)
+        now = Counts.of(without_the_worst_client(requests))
+        before = self.failures if self.earlier is None else self.earlier
+        is_steady = before.is_near_the_threshold and p_value(now, before) >= LAST_SIGNIFICANCE
+        return users_get_errors(requests) and not is_steady
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -227,6 +227,11 @@ class Counts(NamedTuple):
     def is_alarming(self) -> bool:
         return self.affected >= _MIN_AFFECTED and self.rate >= _MAX_ERROR_RATE
 
+    @property
+    def is_near_the_threshold(self) -> bool:
+        """True if the same error rate may or may not be alarming in another sample."""
+        return self.affected >= _MIN_AFFECTED and self.rate < 2 * _MAX_ERROR_RATE
+
 
 def describe(requests: Collection[Request]) -> str:
     """Say what was seen, such as `214 requests: 0 failed, 2 slow`."""

@@ -16,6 +16,7 @@ from honeydue.config.changes import Config
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, RestoreAction
+from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import History, Origin
 from honeydue.release.history.release import Release
@@ -87,7 +88,7 @@ class Production:
             return self
         failing = ("https://api.myhoneydue.com/",) if end == "was broken" else ()
         infrastructure = release_settings.infrastructure_of(plan.settings.config)
-        history = plan.started(failing, TIME)
+        history = plan.started(dict.fromkeys(failing, Counts(1, 1)), TIME)
         history = history.model_copy(update={"infrastructure": infrastructure})
         number = history.revisions[-1].number
         if plan.deploys:

@@ -88,7 +88,10 @@ class Revision(Stored):
     code_of: int | None = None
     """The revision whose code a database switch runs. None if the history did not have it."""
     reverted: tuple[str, ...] = ()
+    failures_before: dict[str, Counts] = Field(default_factory=dict)
+    """Each URL's failures that are not this run's fault."""
     failing_before: tuple[str, ...] = ()
+    """Versions before 3.5 stored only the URLs that failed, without their counts."""
     required_logins: tuple[str, ...] = ()
     """The URLs at which a rejected login fails this run."""
     on_stale_state: bool = False
@@ -128,6 +131,11 @@ class Revision(Stored):
     def has_started(self) -> bool:
         """True if this run got far enough to migrate the database or to change a service."""
         return self.phase not in ("infrastructure", "backup")
+
+    @property
+    def measurement(self) -> dict[str, Counts]:
+        """Each URL's failures before this run, whichever version has stored them."""
+        return dict.fromkeys(self.failing_before, Counts(1, 1)) | self.failures_before
 
     @property
     def code(self) -> set[str]:

@@ -292,17 +292,22 @@ class Plan:
             if name in restarts or name not in self.deployed_services or self.affects_the_schema
         ]
 
-    def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs whose failure is not this run's fault.
+    def failures_before(self, now: Mapping[str, Counts]) -> dict[str, Counts]:
+        """Return the failures of each URL that are not this run's fault.
 
         What a failed deploy broke is never among them, for a retry or for a restore.
         """
         started = [run for run in self.history.unfinished_deploys if run.has_started]
         if not started:
-            return tuple(failing_now)
+            return dict(now)
+        first = started[0].measurement
         if self.target:  # It has taken only two samples.
-            return started[0].failing_before
-        return tuple(url for url in failing_now if url in started[0].failing_before)
+            return first
+        return {
+            url: min(counts, now[url], key=lambda own: (own.rate, -own.requests))
+            for url, counts in first.items()
+            if url in now
+        }
 
     def required_logins(self, accepted_now: Collection[str]) -> set[str]:
         """Return the URLs at which a rejected login fails this run, instead of being a warning."""
@@ -338,7 +343,7 @@ class Plan:
         reverts = self.reverts_drift and self.drifts
         return bool(reverts or self.history.unfinished_runs)
 
-    def started(self, failing_now: Sequence[str], time: str) -> History:
+    def started(self, failures_now: Mapping[str, Counts], time: str) -> History:
         """Return the release history with a new `pending` revision for this Pulumi run."""
         action = self.operation.action
         revision = self.origin.revision(
@@ -356,7 +361,7 @@ class Plan:
             code_of=self.operation.code_of if isinstance(self.operation, Deploy) else None,
             reverted=tuple(drift.name for drift in self.reverted_changes),
             on_stale_state=self.history.is_stale,
-            failing_before=self.failing_before(failing_now),
+            failures_before=self.failures_before(failures_now),
         )
         history = self.history.appended(revision, self._replaced)
         return history.with_release(self.release) if self.deploys else history

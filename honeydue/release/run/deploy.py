@@ -21,7 +21,7 @@ def deploy(run: Run, declared: Declared) -> None:
         cluster = steps.apply_infrastructure(run, declared)
 
     drift = DriftReverter(run, declared, cluster)
-    verification = Verification(cluster, run.plan, urls.for_canaries)
+    verification = Verification(cluster, run.plan, urls.for_canaries, urls.before)
     rollouts = Rollouts(run, declared, cluster, drift, verification)
     with recording_failure(run, revision, rollouts):
         steps.enter_cluster(run, declared, drift, verification)

@@ -53,7 +53,7 @@ class Recorder:
         self._has_ended = False
 
     def record_start(
-        self, failing_urls: Sequence[str], required_logins: Sequence[str], live: Mapping[str, int]
+        self, before: Mapping[str, Counts], required_logins: Sequence[str], live: Mapping[str, int]
     ) -> None:
         """Save the pending revision, and the services that are `live` at an unfinished one.
 
@@ -62,7 +62,7 @@ class Recorder:
         """
         if not self._plan.has_revision:
             return
-        started = self._plan.started(failing_urls, self._time).with_rolled_out(live)
+        started = self._plan.started(before, self._time).with_rolled_out(live)
         self.history = started.with_results(required_logins=tuple(required_logins))
         if not self._wait(self._store.save("revision-started", self.history)):
             self.is_targeted = True
@@ -95,7 +95,7 @@ class Recorder:
     def record_success(self, built: Plan, rollouts: dict[str, list[str]], results: Results) -> None:
         if not self._plan.deploys and not built.release.is_like(self._plan.release):
             # `--replace` has rebuilt a lost image, with a different digest.
-            started = self._plan.started([], self._time)
+            started = self._plan.started({}, self._time)
             self.history = started.with_results(action="deploy").with_release(built.release)
         if self.history.revisions[-1].status == "pending":
             self.history = self.history.with_results(**results._asdict()).succeeded()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -23,6 +23,7 @@ from honeydue.config import operation, stacks
 from honeydue.config.models import middlewares
 from honeydue.config.models.services import REDIS, Service, has_redis
 from honeydue.errors import OpsError, PlatformError
+from honeydue.health.requests import Counts
 from honeydue.health.urls import UrlCheck
 from honeydue.release.history import switch
 from honeydue.release.history.history import History
@@ -36,7 +37,7 @@ from honeydue.release.run.recorder import Recorder, Results
 from honeydue.release.run.resources import ObjectNames, SkippedError
 from honeydue.release.run.rollouts import Rollouts
 from honeydue.release.run.run import Declared, Run
-from honeydue.release.verification import evidence, smoke_test
+from honeydue.release.verification import evidence, smoke_test, streak
 from honeydue.release.verification.observation import Verification
 
 
@@ -53,13 +54,13 @@ class Urls:
 
     checks: Sequence[UrlCheck]
     for_canaries: Sequence[UrlCheck]
-    failing_before: Sequence[str]
-    """The URLs whose failure is not this run's fault."""
+    before: Mapping[str, Counts]
+    """The failures of each URL that are not this run's fault."""
     required_logins: Sequence[str]
 
 
 def measure_urls(run: Run) -> Urls:
-    """Find out which URLs are already failing, and which accept the login.
+    """Find out how often each URL already fails, and which accept the login.
 
     Hosts that this deploy adds are skipped, because they may have no DNS record yet. A resolver
     would cache the failed lookup, which could make the smoke test fail later.
@@ -71,11 +72,13 @@ def measure_urls(run: Run) -> Urls:
     if plan.is_switch or plan.history.unfinished_switch:  # It has stopped every service.
         results = []
     elif old_checks and plan.operation.action == "deploy":
-        results = smoke_test.run(old_checks, report, has_dead_nodes=run.has_dead_nodes)
+        results = smoke_test.run(
+            old_checks, report, has_dead_nodes=run.has_dead_nodes, at_least=streak.MEASURED_REQUESTS
+        )
     else:
         results = smoke_test.sample_twice(old_checks)
-    failing = plan.failing_before(
-        sorted(result.url for result in results if result.error and result.connected)
+    before = plan.failures_before(
+        {result.url: result.failures for result in results if result.is_measured}
     )
     passed = {result.url for result in results if not (result.error or result.blocked)}
     logins = plan.required_logins(passed & {check.url for check in old_checks if check.logs_in})
@@ -84,11 +87,11 @@ def measure_urls(run: Run) -> Urls:
         return smoke_test.checks(settings.services, hosts, settings.login_header, logins)
 
     paths = smoke_test.required_paths(checks(old_hosts))
-    working = [check for check in paths if check.url not in failing]
+    working = [check for check in paths if before.get(check.url, Counts()).rate < 1]
     return Urls(
         checks=checks(run.hosts),
         for_canaries=working,
-        failing_before=failing,
+        before=before,
         required_logins=sorted(logins),
     )
 
@@ -96,7 +99,7 @@ def measure_urls(run: Run) -> Urls:
 def record_start(run: Run, declared: Declared, urls: Urls) -> Recorder:
     """Save a pending revision in the history. No resource changes before that."""
     revision = Recorder(run.plan, declared.history, declared.stages)
-    revision.record_start(urls.failing_before, urls.required_logins, run.inspection.live_revisions)
+    revision.record_start(urls.before, urls.required_logins, run.inspection.live_revisions)
     return revision
 
 
@@ -244,11 +247,11 @@ def verify(
     request = partial(smoke_test.run, urls.checks, report, has_dead_nodes=run.has_dead_nodes)
     try:
         responses = request(new_hosts=run.new_hosts)
-        notes = smoke_test.judge(responses, urls.failing_before, anyway)
+        notes = smoke_test.judge(responses, urls.before, anyway)
         verified = verification.finish(report)
         if built.verify_seconds and any(check.is_required for check in urls.checks):
             responses = request()  # now without old pods
-            notes = smoke_test.judge(responses, urls.failing_before, anyway)
+            notes = smoke_test.judge(responses, urls.before, anyway)
     except OpsError:
         if run.plan.target:  # Pulumi will not delete what the failed deploy has added.
             _stop_removed_workloads(run, cluster, objects)

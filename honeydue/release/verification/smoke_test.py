@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import dropwhile
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -16,6 +17,7 @@ from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import LoginError, PlatformError, ReleaseError
+from honeydue.health.requests import Counts
 from honeydue.health.urls import LOGIN_HEADER, UrlCheck
 from honeydue.local.waiting import Report
 from honeydue.release.verification import streak
@@ -161,10 +163,12 @@ def run(
     *,
     new_hosts: Collection[str] = (),
     has_dead_nodes: bool = False,
+    at_least: int = 0,
 ) -> list[UrlResult]:
     """Request the URLs until each has passed or failed, and return the result of each.
 
-    `streak.verdict` judges each required path on one host. Any other URL must work once.
+    `streak.verdict` judges each required path on one host. That path gets `at_least` responses from
+    its first success on, if they fit in the time. Any other URL must work once.
     """
     paths = required_paths(url_checks)
     series = {
@@ -173,6 +177,7 @@ def run(
             needs_a_streak=check in paths,
             is_new=urlsplit(check.url).hostname in new_hosts,
             ignores_timeouts=has_dead_nodes,
+            at_least=at_least,
             interval=len(paths) * max(check.interval, 1 / streak.REQUESTS_PER_SECOND),
         )
         for check in url_checks
@@ -200,6 +205,7 @@ class _Series:
     needs_a_streak: bool
     is_new: bool
     ignores_timeouts: bool
+    at_least: int
     interval: float
     due: float = 0
     began: float = 0
@@ -232,29 +238,32 @@ class _Series:
             is_on_its_way = self.is_new and not last.reached_cluster
             timeout = NEW_HOST_SECONDS if is_on_its_way else urls.TIMEOUT_SECONDS
             return None if (last.error or last.blocked) and seconds < timeout else last
-        verdict = streak.verdict([not response.error for response in self.responses], seconds)
-        if verdict == "wait":
+        successes = [not response.error for response in self.responses]
+        verdict = streak.verdict(successes, seconds)
+        awake = list(dropwhile(lambda response: response.error, self.responses))
+        has_time = seconds < urls.TIMEOUT_SECONDS and not self.obstacle
+        if verdict == "wait" or (len(awake) < self.at_least and has_time):
             return None
         is_cut_short = self.obstacle and len(self.responses) < streak.IN_A_ROW
         if is_cut_short and len(failures) < 3:
             return replace(last, error="", blocked=self.obstacle)
-        if verdict == "pass":
-            return self.responses[-1]
-        count = f"{len(failures)} of {len(self.responses)} requests failed"
-        return replace(failures[-1], error=f"{failures[-1].error} ({count})")
+        if verdict == "pass":  # Earlier failures do not count, because a database may have slept.
+            return replace(awake[0], series=streak.count(successes[-len(awake) :]))
+        error = f"{failures[-1].error} ({len(failures)} of {len(self.responses)} requests failed)"
+        return replace(failures[-1], error=error, series=streak.count(successes))
 
 
-def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str = "") -> list[str]:
+def judge(results: list[UrlResult], before: Mapping[str, Counts], anyway: str = "") -> list[str]:
     """Raise OpsError if this run broke a URL. `anyway` says how to accept a rejected login.
 
     Return warnings for the URLs that were already failing or could not be checked.
     """
     warnings = []
     for result in results:
-        if result.blocked or not result.connected:
+        if not result.is_measured:
             fix = f"\n  fix: {result.fix}" if result.fix else ""
             warnings.append(f"{result.url} was not checked: {result.blocked or result.error}{fix}")
-        elif result.url in failing_before and result.error and health.OPEN not in result.error:
+        elif result.error and _is_excused(result, before.get(result.url)):
             warnings.append(f"{result.url} fails, as it did before: {result.error}")
         elif result.error:
             what = f"the smoke test failed: {result.url}: {result.error}"
@@ -265,6 +274,10 @@ def judge(results: list[UrlResult], failing_before: Collection[str], anyway: str
             kind = LoginError if result.rejects_login else ReleaseError
             raise kind(what, service=result.service_name)
     return warnings
+
+
+def _is_excused(result: UrlResult, before: Counts | None) -> bool:
+    return health.OPEN not in result.error and not streak.is_to_blame(result.failures, before)
 
 
 def advice(service: str, statuses: Iterable[int], rejects_login: bool, anyway: str) -> str:

@@ -7,10 +7,14 @@ from itertools import groupby
 from typing import Final, Literal
 
 from honeydue.diagnostics import urls
+from honeydue.health.comparison import LAST_SIGNIFICANCE, p_value
+from honeydue.health.requests import Counts
 
 IN_A_ROW: Final = 10
 REQUESTS_PER_SECOND: Final = 7
 """The limit for all paths together. The book's rule at Cloudflare allows ten."""
+MEASURED_REQUESTS: Final = 20
+"""How often a path is requested before a deploy. Ten often miss an error rate of 20 %."""
 
 
 def verdict(successes: Sequence[bool], seconds: float) -> Literal["pass", "fail", "wait"]:
@@ -33,3 +37,18 @@ def verdict(successes: Sequence[bool], seconds: float) -> Literal["pass", "fail"
         return "wait"
     last_third = successes[2 * len(successes) // 3 :]
     return "pass" if rarely_fails or all(last_third) else "fail"
+
+
+def count(successes: Sequence[bool]) -> Counts:
+    return Counts(successes.count(False), len(successes))
+
+
+def is_to_blame(now: Counts, before: Counts | None) -> bool:
+    """Return True if a URL that did not pass was flawless `before` the run, or is clearly worse.
+
+    A URL without a measurement has no excuse.
+    """
+    if before is None or (not before.affected and before.requests >= MEASURED_REQUESTS):
+        return True
+    has_stopped = now.rate == 1 and before.rate <= 0.5  # A slow path has too few for the test.
+    return has_stopped or p_value(now, before) < LAST_SIGNIFICANCE

@@ -14,12 +14,13 @@ from honeydue.config.operation import Deploy
 from honeydue.errors import OpsError
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import KEPT, Origin
+from honeydue.release.history.history import KEPT, Origin, Revision
 from honeydue.release.planning.dangers import DangerKind, dangers
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render, summarize
 from honeydue.release.run.announcement import announce
+from honeydue.release.verification import streak
 from tests.support.releases import (
     FIRST,
     PASSWORD,
@@ -96,9 +97,26 @@ def test_after_a_failed_deploy_a_rollback_applies_the_deployed_release() -> None
 def test_urls_broken_by_a_failed_deploy_still_fail_its_retry() -> None:
     production = after({})
     bad = edited(FIRST, {"release": "badbad0"})
-    assert production.plan(bad).failing_before(["url"]) == ("url",)
+    assert production.plan(bad).failures_before({"url": Counts(1, 1)}) == {"url": Counts(1, 1)}
     production = production.run(production.plan(bad), "fails")
-    assert production.plan(bad).failing_before(["url"]) == ()
+    assert production.plan(bad).failures_before({"url": Counts(1, 1)}) == {}
+
+
+def test_a_rollback_uses_the_failed_deploys_counts_and_a_retry_the_lower_rate() -> None:
+    bad = edited(FIRST, {"release": "badbad0"})
+    failed = after({}).run(after({}).plan(bad), "fails").history
+    production = Production(failed.with_results(failures_before={"url": Counts(2, 20)}))
+    assert production.plan_rollback().failures_before({}) == {"url": Counts(2, 20)}
+    for now, lower in ((Counts(9, 10), Counts(2, 20)), (Counts(0, 20), Counts(0, 20))):
+        assert production.plan(bad).failures_before({"url": now}) == {"url": lower}
+
+
+def test_a_url_that_failed_before_a_deploy_of_version_3_4_stays_excused() -> None:
+    failed = after({}).run(after({}).plan(edited(FIRST, {"release": "badbad0"})), "fails").history
+    stored = failed.revisions[-1].model_dump(by_alias=True) | {"failingBefore": ["url"]}
+    revisions = [failed.revisions[0], Revision.model_validate(stored)]
+    rollback = Production(failed.model_copy(update={"revisions": revisions})).plan_rollback()
+    assert not streak.is_to_blame(Counts(15, 15), rollback.failures_before({})["url"])
 
 
 def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:

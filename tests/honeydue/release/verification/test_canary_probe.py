@@ -64,7 +64,7 @@ def test_only_the_canarys_own_response_counts(
 ) -> None:
     respond_with(monkeypatch, lambda _: 200)
     probe = CanaryProbe(
-        [UrlCheck("api", "https://api.honeydue.test/café?page=1", is_required=True)]
+        [UrlCheck("api", "https://api.honeydue.test/café?page=1", is_required=True)], {}
     )
     (check,) = probe.pending.values()
     new, old = ([replace(request, mark=check.mark) for request in side] for side in (new, old))
@@ -79,7 +79,9 @@ def test_only_the_canarys_own_response_counts(
 
 
 def test_all_paths_share_one_deadline() -> None:
-    probe = CanaryProbe([UrlCheck("api", f"https://api.honeydue.test/{path}") for path in "abc"])
+    probe = CanaryProbe(
+        [UrlCheck("api", f"https://api.honeydue.test/{path}") for path in "abc"], {}
+    )
     probe.step(Trial(baseline=Baseline(), since=NOW, share=1 / 4, seconds=30), [], [])
     assert not probe.pending
 
@@ -103,7 +105,9 @@ def test_two_paths_behind_a_rate_limit_fail_only_if_a_request_does(
 
     respond_with(monkeypatch, status)
     urls = [f"https://api.honeydue.test/{path}" for path in "ab"]
-    probe = CanaryProbe([UrlCheck("api", url, is_required=True, interval=interval) for url in urls])
+    probe = CanaryProbe(
+        [UrlCheck("api", url, is_required=True, interval=interval) for url in urls], {}
+    )
     trial = Trial(baseline=Baseline(), since=NOW, share=1 / 2)
     failures = [probe.step(replace(trial, seconds=2 * step), new, old) for step in range(16)]
     assert (any(failures), len(probe.served)) == (hangs, served)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import chain, cycle, pairwise
 from random import Random
@@ -15,6 +16,8 @@ import pytest
 
 from honeydue.diagnostics import urls
 from honeydue.errors import ReleaseError
+from honeydue.health.requests import Counts
+from honeydue.health.urls import UrlCheck
 from honeydue.local.waiting import no_report
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.summary import render, summarize
@@ -61,7 +64,7 @@ class Site:
         hosts = ["api.myhoneydue.com", "admin.myhoneydue.com"]
         checks = smoke_test.checks(settings.services, hosts, settings.login_header)
         checks = [replace(check, login_must_work=must_log_in) for check in checks]
-        return smoke_test.judge(smoke_test.run(checks, no_report, **options), [], " --no-verify")
+        return smoke_test.judge(smoke_test.run(checks, no_report, **options), {}, " --no-verify")
 
 
 @pytest.fixture
@@ -84,6 +87,36 @@ def test_a_path_that_keeps_failing_is_rejected_in_time(site: Site, statuses: lis
         site.verify()
     assert ("honeydue:services.api.smokeTest" in str(failure.value)) == (statuses == [404])
     assert site.clock < 45
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_rejected"),
+    [
+        ([200] * 12 + [503], [200, 200, 200, 503], False),
+        ([200] * 12 + [503], [200, 503, 503, 503], True),
+        ([200] * 4 + [503], [503], True),
+        ([200], [200] * 9 + [503], True),
+        ([503] * 5 + [200] * 99, [200, 503], True),
+        ([503], [503], False),
+    ],
+    ids=["a lucky streak", "worse", "broken", "it was healthy", "it was asleep", "it was broken"],
+)
+def test_a_path_that_had_failures_rejects_a_release_only_if_it_is_clearly_worse(
+    site: Site, before: list[int], after: list[int], is_rejected: bool
+) -> None:
+    checks = [UrlCheck("api", f"https://api.myhoneydue.com{PATH}", is_required=True)]
+    site.status = cycle(before).__next__
+    (measured,) = smoke_test.run(checks, no_report, at_least=streak.MEASURED_REQUESTS)
+    site.status = cycle(after).__next__
+    results = smoke_test.run(checks, no_report)
+    with pytest.raises(ReleaseError) if is_rejected else nullcontext():
+        smoke_test.judge(results, {measured.url: measured.failures})
+    assert smoke_test.failing_required(results) == {"api"}, "so the exit code is not 0"
+
+
+def test_the_measurement_of_a_healthy_path_takes_twenty_requests(site: Site) -> None:
+    site.verify(at_least=streak.MEASURED_REQUESTS)
+    assert sum(request.url.path == PATH for _, request in site.requests) == 20
 
 
 def test_a_path_passes_once_its_database_is_awake(site: Site) -> None:
@@ -171,9 +204,9 @@ def test_what_a_startup_migration_broke_fails_the_rollback_and_the_backup_comes_
     production = after(edits | {"release": "bbbbbbb"}, edits)
     bad = production.plan(edited(FIRST, edits | {"release": "badbad0"}))
     rollback = production.run(bad, "fails").plan_rollback()
-    assert rollback.failing_before(["url"]) == ()
+    assert rollback.failures_before({"url": Counts(1, 1)}) == {}
 
-    history = rollback.started(["url"], TIME).failed("url", "release", phase="verification")
+    history = rollback.started({}, TIME).failed("url", "release", phase="verification")
     (track,) = next_steps(Situation("prod", history))
 
     commands = [step.command for step in track.advice.steps]

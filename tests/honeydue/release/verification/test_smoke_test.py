@@ -14,6 +14,7 @@ from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
+from honeydue.health.requests import Counts
 from honeydue.health.urls import UrlCheck
 from honeydue.release.verification import smoke_test
 from rehearsal.clouds.http import Listener
@@ -60,12 +61,12 @@ def test_an_error_fails_a_release_unless_it_was_there_before(
     url = f"{site}/{path}"
     responses = urls.check([UrlCheck("api", url, [302])])
     with pytest.raises(OpsError, match=f"{url}: .*{cause}"):
-        smoke_test.judge(responses, [])
-    assert "as it did before" in smoke_test.judge(responses, [url])[0]
+        smoke_test.judge(responses, {})
+    assert "as it did before" in smoke_test.judge(responses, {url: Counts(1, 1)})[0]
 
 
 def test_only_connection_failures_are_blamed_on_the_network() -> None:
-    assert "was not checked" in smoke_test.judge(urls.check([UrlCheck("api", NOBODY)]), [])[0]
+    assert "was not checked" in smoke_test.judge(urls.check([UrlCheck("api", NOBODY)]), {})[0]
 
 
 @pytest.mark.parametrize("status", [200, 401])
@@ -103,7 +104,7 @@ def test_a_required_path_must_itself_return_2xx_for_a_deploy_and_for_the_heartbe
 
 def test_a_required_path_behind_a_password_is_reported_as_not_checked(site: str) -> None:
     results = urls.check([UrlCheck("api", f"{site}/401", [401], is_required=True)])
-    assert "was not checked" in smoke_test.judge(results, [])[0]
+    assert "was not checked" in smoke_test.judge(results, {})[0]
     problem = monitor.check_url("api", f"{site}/401", [401], False, is_required=True)
     assert problem
     assert (problem.cause, problem.urgent) == (results[0].blocked, False)
@@ -126,7 +127,7 @@ def test_what_says_nothing_about_the_release_is_a_warning_for_a_deploy_and_the_h
     monkeypatch.setenv("LOGIN_HEADER", header)
     check = UrlCheck("api", url, is_required=True, logs_in=True, header=header)
 
-    notes = smoke_test.judge(urls.check([check]), [])
+    notes = smoke_test.judge(urls.check([check]), {})
     problem = monitor.check_url("api", url, [], False, is_required=True, logs_in=True)
 
     assert bool(notes) == bool(problem) == bool(warning)
