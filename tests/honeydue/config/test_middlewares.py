@@ -77,7 +77,8 @@ def test_the_user_list_must_exist_and_contain_hashes(users: str | None) -> None:
 @pytest.mark.parametrize(
     ("entry", "added"),
     [
-        (LIMIT, {"sourceCriterion": {"ipStrategy": {"depth": 1}}}),
+        (LIMIT, {"sourceCriterion": {"ipStrategy": {"depth": 1, "ipv6Subnet": 64}}}),
+        ({"rateLimit": {"sourceCriterion": {"ipStrategy": {"depth": 2, "ipv6Subnet": 48}}}}, {}),
         ({"ipAllowList": {"sourceRange": ["192.0.2.1"]}}, {"ipStrategy": {"depth": 1}}),
         ({"rateLimit": {"sourceCriterion": {"requestHeaderName": "X-Key"}}}, {}),
         ({"ipAllowList": {"ipStrategy": {"depth": 2}}}, {}),
