@@ -109,7 +109,8 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
         "global": {"checkNewVersion": False},
         "resources": {
             "requests": {"cpu": "100m", "memory": "256Mi"},
-            "limits": {"memory": "256Mi"},
+            # It exceeds the request only while thousands of requests wait for slow pods.
+            "limits": {"memory": "512Mi"},
         },
         # Binding host ports below 1024 requires root, because Kubernetes does not make added
         # capabilities ambient for other users. All other capabilities are dropped.
