@@ -368,7 +368,7 @@ class _Pod:
         cause = "the container crashes; see its last log lines"
         if ended and ended.reason == "OOMKilled":
             symptom = "OOMKilled"
-            cause = "it exceeded its memory limit in honeydue:services"
+            cause = "it exceeded its memory limit"
         return self._finding(symptom, message, cause, permanent=count >= _CRASHES - 1)
 
     def _explain(

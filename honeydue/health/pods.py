@@ -12,6 +12,7 @@ from honeydue.health.problems import Problem
 
 ENDED: Final = ("Succeeded", "Failed")
 """The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
+TRAEFIK: Final = "traefik"
 
 
 def without_ended(pods: Iterable[Json]) -> list[Json]:
@@ -85,10 +86,23 @@ def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
             cause = f"it exceeded its memory limit. Exits of this pod: {exit_count(pod)}"
             times = [last.get("finishedAt") for last in exits if last.get("reason") == "OOMKilled"]
         if any(time and now - datetime.fromisoformat(time) < timedelta(days=1) for time in times):
-            deploy = suggest.ops("deploy --settings-only")
-            fix = f"fix its leak, or raise its {limits} in the stack file, then: {deploy}"
+            fix = _how_to_make_room(name, limits)
             problems[name] = Problem(name, f"a pod {symptom} in the last day", cause, fix)
     return list(problems.values())
+
+
+def _how_to_make_room(name: str, limits: str) -> str:
+    """Only the operator's own services have the settings `limits`."""
+    deploy = suggest.ops("deploy --settings-only")
+    workload = name.removesuffix(".run")
+    if workload == TRAEFIK:
+        page = "docs/book/10-troubleshooting.md#when-traffic-grows"
+        return f"its limit is fixed, so find the service that keeps requests waiting: {page}"
+    if workload == "database":
+        return "its limits are fixed: docs/book/14-backups-and-restores.md#sizes"
+    if workload in ("redis", "redis-standby"):
+        return f"raise honeydue:redis.memory, then: {deploy}"
+    return f"fix its leak, or raise its {limits} in the stack file, then: {deploy}"
 
 
 def _containers(pod: Json) -> list[Json]:

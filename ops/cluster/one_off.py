@@ -250,7 +250,7 @@ class OneOff:
             what = f"the command cannot be started: {sanitize(short(ended.message or ''))}"
             raise OpsError(what, "specify the full path of an executable in the image")
         if ended.reason == "OOMKilled":
-            note("The command was killed because it exceeded the service's memory limit.")
+            note("The command was killed because it exceeded its pod's memory limit.")
         return ended.exitCode
 
     def _pod(self) -> Pod:

@@ -66,3 +66,12 @@ def test_redis_needs_a_current_copy_on_another_node(replica: str, node: str, sym
     problem = health.standby_problem(info, pods)
     assert (problem and problem.symptom) == symptom
     assert not (problem and problem.urgent)
+
+
+@pytest.mark.parametrize(
+    "name", ["traefik", "database", "database.run", "redis", "redis-standby", "api"]
+)
+def test_only_a_service_is_advised_to_raise_its_own_memory(name: str) -> None:
+    pod = restarted(1, "OOMKilled") | {"metadata": {"labels": {"app.kubernetes.io/name": name}}}
+    (problem,) = health.resource_warnings([pod], START)
+    assert ("`memory`" in problem.fix) == (name == "api")
