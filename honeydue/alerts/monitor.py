@@ -50,6 +50,7 @@ REDIS_USER: Final = "heartbeat"
 _USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.
 _APPLICATION: Final = "namespaces/honeydue"
 _SYSTEM: Final = "/api/v1/namespaces/kube-system"
+_TRAEFIK_PODS: Final = f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -168,6 +169,8 @@ class Monitor:
                 yield Problem(
                     name, "unavailable", "it was deleted", suggest.ops("status"), urgent=True
                 )
+            elif stopped := health.stopped_service(deployments[name]):
+                yield stopped
             elif crashing:
                 yield _service_problem(
                     name, "keeps restarting", health.describe_restarts(crashing[0])
@@ -196,14 +199,15 @@ class Monitor:
         return [problem for problem in problems if problem]
 
     def _requests(self, now: datetime) -> Iterator[Problem]:
-        proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
+        proxies = self._list(_TRAEFIK_PODS)
         logged: list[requests.Request] = []
         ready = [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]
         if not ready:
             yield _failed_check("requests", "no Traefik pod is ready", urgent=False)
         for name in ready:
             try:
-                log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
+                query = f"sinceSeconds={requests.WINDOW_SECONDS}&tailLines=10000"
+                log = self._get(f"{_SYSTEM}/pods/{name}/log?{query}")
                 logged += requests.of_users(requests.read_access_log(log))
             except (OSError, HTTPException) as error:  # The other nodes' logs still count.
                 yield _failed_check(name, _reason(error), urgent=False)
@@ -211,14 +215,13 @@ class Monitor:
         for name in self._config.deployments:
             own_pods = [pod for pod in pods if health.service_of(pod) == name]
             own = requests.served_by(own_pods, logged)
-            cause = f"in the last five minutes, {requests.describe(own)}"
-            if requests.users_get_errors(own, now):
-                yield _service_problem(name, "users get errors", cause)
-            elif requests.has_errors(own, now):
-                yield Problem(name, requests.symptom(own, now), cause, suggest.ops("logs traefik"))
+            problem = requests.problem(name, own, now)
+            if problem and problem.symptom != requests.MOSTLY_REFUSED:  # Scanners cause that.
+                yield problem
 
     def _killed_pods(self, now: datetime) -> Iterable[Problem]:
-        return health.resource_warnings(self._list(f"/api/v1/{_APPLICATION}/pods").values(), now)
+        pods = self._list(f"/api/v1/{_APPLICATION}/pods") | self._list(_TRAEFIK_PODS)
+        return health.resource_warnings(pods.values(), now)
 
     def _jobs(self, now: datetime) -> Iterator[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()

@@ -17,6 +17,7 @@ from honeydue.health.pods import (
     keeps_restarting,
     pod_failure,
     resource_warnings,
+    stopped_service,
     without_ended,
 )
 from honeydue.health.problems import ANYTHING, Problem
@@ -53,5 +54,6 @@ __all__ = [
     "runs_of",
     "service_of",
     "standby_problem",
+    "stopped_service",
     "without_ended",
 ]

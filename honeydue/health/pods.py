@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Final
@@ -13,6 +14,11 @@ from honeydue.health.problems import Problem
 ENDED: Final = ("Succeeded", "Failed")
 """The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
 TRAEFIK: Final = "traefik"
+DECLARED: Final = "honeydue.com/declared"
+"""The annotation that repeats a workload's images, and its `replicas` or `suspend`, as JSON.
+
+A refresh copies a manual change of those fields into Pulumi's state, but does not change this.
+"""
 
 
 def without_ended(pods: Iterable[Json]) -> list[Json]:
@@ -112,6 +118,17 @@ def _containers(pod: Json) -> list[Json]:
 def _last_exit(status: Json) -> Json:
     states = (status.get("state") or {}, status.get("lastState") or {})
     return next((state["terminated"] for state in states if state.get("terminated")), {})
+
+
+def stopped_service(deployment: Json) -> Problem | None:
+    """Report a Deployment without replicas, unless the settings or the move keep it stopped."""
+    annotations = deployment["metadata"].get("annotations") or {}
+    wanted = json.loads(annotations.get(DECLARED, "{}")).get("replicas")
+    if not wanted or deployment["spec"].get("replicas") != 0:
+        return None
+    cause = f"it has 0 replicas, but its settings have {wanted}"
+    name = deployment["metadata"]["name"]
+    return Problem(name, "stopped", cause, suggest.ops("status"), urgent=True)
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:

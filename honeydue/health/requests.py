@@ -16,8 +16,10 @@ from functools import cached_property
 from ipaddress import IPv6Address, ip_network
 from typing import Final, Literal, NamedTuple
 
+from honeydue import suggest
 from honeydue.health.objects import Json, created
 from honeydue.health.pods import without_ended
+from honeydue.health.problems import Problem
 from honeydue.health.urls import OWN_REQUEST
 
 SLOW_SECONDS: Final = 2
@@ -25,6 +27,9 @@ GIVE_UP_SECONDS: Final = 4
 """A client that leaves after this long was waiting in vain. Many libraries give up after five."""
 ENOUGH_REQUESTS: Final = 20
 """The minimum number of requests for which an absence of errors is meaningful."""
+WINDOW_SECONDS: Final = 300
+"""How much of the access log status and the heartbeat read."""
+MOSTLY_REFUSED: Final = "most requests are refused"
 _MIN_AFFECTED: Final = 5
 _MAX_ERROR_RATE: Final = 0.05
 _RECENT: Final = timedelta(seconds=110)
@@ -286,7 +291,16 @@ def symptom(requests: Collection[Request], now: datetime | None = None) -> str:
         return "users get errors"
     if has_errors(requests, now):
         return "one client gets errors"
-    for outcome in ("slow", "refused"):
-        if most_are(outcome, requests):
-            return f"most requests are {outcome}"
-    return ""
+    if most_are("slow", requests):
+        return "most requests are slow"
+    return MOSTLY_REFUSED if most_are("refused", requests) else ""
+
+
+def problem(service: str, requests: Collection[Request], now: datetime) -> Problem | None:
+    """Judge the requests that a service's pods have served in the last WINDOW_SECONDS."""
+    if not (found := symptom(requests, now)):
+        return None
+    cause = f"in the last five minutes, {describe(requests)}"
+    if users_get_errors(requests, now):
+        return Problem(service, found, cause, suggest.ops("status"), urgent=True)
+    return Problem(service, found, cause, f"to see them: {suggest.ops('logs traefik')}")

@@ -36,6 +36,7 @@ from honeydue.diagnostics import traffic
 from honeydue.diagnostics.diagnosis import Fact, Finding, Kind, diagnose, is_one_off
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
+from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
@@ -313,8 +314,23 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 
 def _killed_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    pods = [pod.to_dict() for pod in snapshot.objects.pods if in_app_namespace(pod)]
+    pods = [
+        pod.to_dict()
+        for pod in snapshot.objects.pods
+        if in_app_namespace(pod) or label(pod) == TRAEFIK
+    ]
     return map(Finding.of, health.resource_warnings(pods, datetime.now(UTC)))
+
+
+def _stopped_services(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    """Report the services without replicas, unless they are already reported as drift."""
+    explained = {health.REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(snapshot))}
+    for deployment in filter(in_app_namespace, snapshot.objects.deployments):
+        problem = health.stopped_service(deployment.to_dict())
+        if not problem or problem.about in explained:
+            continue
+        if not old_cluster.current.unfinished_move(snapshot.stack):  # It stops the workers itself.
+            yield replace(Finding.of(problem), fix="", kind=Kind.DRIFT)
 
 
 def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
@@ -335,7 +351,7 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
-    logged, is_complete, *_ = traffic.read(cluster, 5 * 60)
+    logged, is_complete, *_ = traffic.read(cluster, requests.WINDOW_SECONDS)
     if not is_complete and any(service.hosts for service in snapshot.services.values()):
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
@@ -355,25 +371,29 @@ def _failing_service(
 ) -> Iterator[Finding]:
     pods = [pod for pod in snapshot.objects.pods if label(pod) == name and not is_terminating(pod)]
     own = traffic.served_by(pods, logged)
-    cause = f"in the last five minutes, {requests.describe(own)}"
-    now = datetime.now(UTC)
-    if requests.users_get_errors(own, now):
-        yield Finding(name, "users get errors", "", cause, "", kind=Kind.RELEASE, service=name)
-    elif symptom := requests.symptom(own, now):
-        fix = f"to see them: {suggest.ops('logs traefik')}"
-        yield Finding(name, symptom, "", cause, fix, critical=False)
+    if not (problem := requests.problem(name, own, datetime.now(UTC))):
+        return
+    finding = Finding.of(problem)
+    if problem.urgent:
+        finding = replace(finding, fix="", kind=Kind.RELEASE, service=name)
+    yield finding
 
 
-def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+def _drifts_to_report(snapshot: Snapshot) -> list[Drift]:
     running = snapshot.running_command
     if (running and running.is_local) or snapshot.history.is_stale:
-        return
-    # A command on another machine, or a Pulumi update, may still be changing these objects.
-    may_be_changing = bool(running or (snapshot.state.pending and not snapshot.operation))
+        return []
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
     if snapshot.history.unfinished_switch:
-        drifts = [drift for drift in drifts if not drift.is_stopped]
+        return [drift for drift in drifts if not drift.is_stopped]
+    return drifts
+
+
+def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    drifts, running = _drifts_to_report(snapshot), snapshot.running_command
+    # A command on another machine, or a Pulumi update, may still be changing these objects.
+    may_be_changing = bool(running or (snapshot.state.pending and not snapshot.operation))
     for drift in drifts[:_MAX_DRIFTS]:
         yield replace(_drifted(drift), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:
@@ -536,6 +556,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "objects": _drift,
     "databases": lambda snapshot, _: databases.check(snapshot),
     "`ops run` pods": _one_off_pods,
+    "replicas": _stopped_services,
     "pods": _pods,
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.services, snapshot.objects, cluster),
     "requests": _requests,

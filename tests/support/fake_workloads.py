@@ -12,7 +12,7 @@ from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.client import NAME, SYSTEM
 from tests.support.fake_cluster import pod
-from tests.support.fake_production import FakeProduction
+from tests.support.fake_production import HOST, FakeProduction
 from tests.support.fake_pulumi import resource, secure
 
 DATABASE_PASSWORD: Final = "the-database-password"
@@ -72,6 +72,29 @@ def add_access_log(prod: FakeProduction) -> None:
     traefik["metadata"]["namespace"] = SYSTEM
     prod.cluster.pods.append(traefik)
     prod.cluster.others["traefik/log"] = ""
+
+
+def log_requests(
+    prod: FakeProduction,
+    number: int,
+    *,
+    status: int = 200,
+    seconds: float = 0.1,
+    clients: int = 9,
+    **fields: object,
+) -> None:
+    """Add requests that the pod 10.42.0.5 of api has just served to that Traefik's log."""
+    entry = {
+        "StartUTC": (datetime.now(UTC) - timedelta(seconds=30)).isoformat(),
+        "Duration": seconds * 1e9,
+        "DownstreamStatus": status,
+        "ServiceAddr": "10.42.0.5:8000",
+        "RequestHost": HOST,
+        "RequestPath": "/api/tasks/",
+    }
+    for index in range(number):
+        client = {"ClientHost": f"192.0.2.{index % clients}"}
+        prod.cluster.others["traefik/log"] += json.dumps(entry | client | fields) + "\n"
 
 
 def ended(name: str, service: str, minutes: float, code: int = 0) -> dict[str, Any]:

@@ -25,7 +25,7 @@ from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
 from honeydue import suggest
-from honeydue.application.rollout import DECLARED, SPEC_HASH
+from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.kubernetes.client import (
     APPLY,
     CLIENT_NAME,
@@ -38,6 +38,7 @@ from honeydue.clients.kubernetes.client import (
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.changes import SERVICES
+from honeydue.health.pods import DECLARED
 
 WORKLOADS: Final = ("Deployment", "CronJob")
 _ACTIVE: Final = {
