@@ -80,6 +80,11 @@ class Request:
         return f"{self.method} {self.path}"
 
     @property
+    def is_rate_limited(self) -> bool:
+        """True for a 429 from Traefik's own middleware. Its outcome is ok, as no pod saw it."""
+        return self.status == 429 and not self.address
+
+    @property
     def has_succeeded(self) -> bool:
         return self.outcome in ("ok", "slow") and not self.was_cancelled
 

@@ -42,6 +42,7 @@ from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
 from honeydue.release.planning.dangers import missed_changes
 from honeydue.release.run.replacement import refuse_a_taint
+from honeydue.release.verification.evidence import describe_endpoints
 from ops.cluster import old_cluster, survey
 from ops.pulumi.backend import Update
 from ops.status import alerts, databases, schedules, usage
@@ -59,6 +60,7 @@ class Traffic(NamedTuple):
     failed: str
     slow: str
     refused: str
+    rate_limited: str
     percentile_95: str
 
 
@@ -362,18 +364,19 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
             f"{counts[outcome]:,}" for outcome in ("failed", "slow", "refused")
         )
         total = f"{len(own):,}{at_least}"
-        yield Traffic(name, total, failed, slow, refused, traffic.percentile(own, 0.95))
-        yield from _failing_service(snapshot, name, own)
+        limited = f"{sum(request.is_rate_limited for request in own):,}"
+        yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(own, 0.95))
+        yield from _failing_service(snapshot, cluster, name, own)
 
 
 def _failing_service(
-    snapshot: Snapshot, name: str, logged: Sequence[requests.Request]
+    snapshot: Snapshot, cluster: Cluster, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
     pods = [pod for pod in snapshot.objects.pods if label(pod) == name and not is_terminating(pod)]
     own = traffic.served_by(pods, logged)
     if not (problem := requests.problem(name, own, datetime.now(UTC))):
         return
-    finding = Finding.of(problem)
+    finding = replace(Finding.of(problem), message="; ".join(describe_endpoints(cluster, own)))
     if problem.urgent:
         finding = replace(finding, fix="", kind=Kind.RELEASE, service=name)
     yield finding

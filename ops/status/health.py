@@ -182,7 +182,7 @@ def screen(status: Status) -> str:
     parts += map(explain, status.findings)
     parts.append("\n".join(aligned(status.facts)))
     if status.traffic:
-        head = ("Last 5 min", "Requests", "Failed", "Slow", "Refused", "p95")
+        head = ("Last 5 min", "Requests", "Failed", "Slow", "Refused", "Rate-limited", "p95")
         parts.append(table(head, status.traffic))
     parts.append(url_table(status.urls))
     return "\n\n".join(part for part in parts if part)
@@ -192,7 +192,7 @@ def to_json(status: Status) -> str:
     """Format the status for scripts. docs/book/11-everyday-tasks.md lists the fields."""
     findings = ("about", "symptom", "message", "cause", "fix", "critical", "unknown", "pods", "log")
     results = ("url", "status", "seconds", "error", "blocked", "cluster")
-    traffic = ("service", "requests", "failed", "slow", "refused", "p95")
+    traffic = ("service", "requests", "failed", "slow", "refused", "rateLimited", "p95")
     document = {
         "stack": status.stack,
         "verdict": status.verdict,

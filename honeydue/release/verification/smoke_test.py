@@ -246,11 +246,15 @@ class _Series:
             return None
         is_cut_short = self.obstacle and len(self.responses) < streak.IN_A_ROW
         if is_cut_short and len(failures) < 3:
-            return replace(last, error="", blocked=self.obstacle)
+            seen = f". It also got {self._describe(failures)}" if failures else ""
+            return replace(last, error="", blocked=self.obstacle + seen)
         if verdict == "pass":  # Earlier failures do not count, because a database may have slept.
             return replace(awake[0], series=streak.count(successes[-len(awake) :]))
-        error = f"{failures[-1].error} ({len(failures)} of {len(self.responses)} requests failed)"
+        error = self._describe(failures)
         return replace(failures[-1], error=error, series=streak.count(successes))
+
+    def _describe(self, failures: Sequence[UrlResult]) -> str:
+        return f"{failures[-1].error} ({len(failures)} of {len(self.responses)} requests failed)"
 
 
 def judge(results: list[UrlResult], before: Mapping[str, Counts], anyway: str = "") -> list[str]:

@@ -13,14 +13,14 @@ from lightkube.resources.apps_v1 import Deployment
 from werkzeug import Request
 from werkzeug.wrappers import Response
 
-from honeydue.clients.kubernetes.client import NAMESPACE, TAG_ANNOTATION
+from honeydue.clients.kubernetes.client import NAME, NAMESPACE, TAG_ANNOTATION
 from honeydue.errors import OpsError
 from ops.status import health
-from tests.support.fake_cluster import typed
+from tests.support.fake_cluster import pod, typed
 from tests.support.fake_production import HETZNER, HOST, NODES, FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource
-from tests.support.fake_workloads import add_access_log
+from tests.support.fake_workloads import add_access_log, log_requests
 from tests.support.pod_statuses import POD, ago, crash
 
 
@@ -237,3 +237,22 @@ def test_a_rejected_login_is_critical_only_if_it_worked_before_an_unfinished_dep
         program.up({"release": "badbad0"})
     prod.set_history(program.history.with_results(required_logins=(f"https://{HOST}/me",)))
     assert is_critical() == [True]
+
+
+def test_traefiks_own_429s_are_shown_and_change_no_verdict(prod: FakeProduction) -> None:
+    log_requests(prod, 51)
+    log_requests(prod, 37, status=429, ServiceAddr="")
+    assert verdict(prod) == "healthy"
+    assert re.search(r"Refused +Rate-limited.*\napi +88 +0 +0 +0 +37 ", prod.output)
+
+
+@pytest.mark.parametrize(("status", "seconds", "outcome"), [(500, 0, "failed"), (200, 20, "slow")])
+def test_the_failing_or_slow_paths_are_named(
+    prod: FakeProduction, status: int, seconds: int, outcome: str
+) -> None:
+    api = pod("api", "honeydue-1", **{NAME: "api"})
+    api["metadata"]["creationTimestamp"] = ago(600)
+    api["status"]["podIP"] = "10.42.0.5"
+    prod.cluster.pods.append(api)
+    log_requests(prod, 30, status=status, seconds=seconds, RequestPath="/export?token=s3cret")
+    assert prod.findings()[0]["message"] == f"30 {outcome}: GET /export"

@@ -134,7 +134,9 @@ def test_a_dead_node_in_dns_is_not_the_releases_fault(site: Site, status: int) -
 @pytest.mark.parametrize("obstacle", [401, 429])
 def test_one_error_before_an_obstacle_is_no_failure(site: Site, obstacle: int) -> None:
     site.status = chain([503], cycle([obstacle])).__next__
-    assert "was not checked" in site.verify()[0]
+    (note,) = site.verify()
+    assert "was not checked" in note
+    assert ("It also got 503" in note) == (obstacle == 429)
 
 
 def test_a_redirect_behind_the_login_is_reported_with_its_target(site: Site) -> None:
