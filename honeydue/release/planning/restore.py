@@ -58,11 +58,16 @@ def choose_rollback(
     if wanted or not history.unfinished_runs:
         target = _find(history, wanted) if wanted else _previous(history)
         operation = Restore(action="rollback", revision=target.number)
-    elif not any(run.has_started or run.action == "rollback" for run in history.unfinished_deploys):
+    elif not any(map(_may_have_changed_the_release, history.unfinished_deploys)):
         raise AmbiguousRollbackError(history.unfinished_runs[-1])
     if code_only and not operation.settings_from:
         return operation.model_copy(update={"settings_from": history.live[-1].number})
     return operation
+
+
+def _may_have_changed_the_release(run: Revision) -> bool:
+    """Any restore but the operator's rollback only applies the release that was intended anyway."""
+    return run.action == "rollback" or (run.has_started and not run.rollback_to)
 
 
 def rollback_command(history: History, operation: Restore, *, no_verify: bool = False) -> str:

@@ -51,6 +51,10 @@ def test_after_a_deploy_that_started_no_service_the_advice_has_the_number(
     kill_early(prod, program.plan_of_the_file())
     prod.refuses("rollback --yes", "specify a revision")
     assert "ops rollback 2\n" in prod.findings()[0]["fix"]
+    program.ends["bbbbbbb"] = "times out"
+    assert prod.ops("repair --yes") == 4
+    prod.refuses("rollback --yes", "specify a revision")
+    program.ends.clear()
     assert prod.ops("rollback 2 --yes") == 0
     assert (program.running(), program.history.unfinished_runs) == ("bbbbbbb", [])
 
