@@ -157,7 +157,7 @@ class Rollouts:
         self._failures.setdefault(name, error)
         self._running.pop(name, None)
         self.verification.stop_watching(name)
-        self._report(f"{name} has failed, but the restore continues")
+        self._report(f"{name} has failed")
 
     def check_and_report(self, line: str) -> None:
         """The `Report` for a step that waits for something other than a rollout."""
