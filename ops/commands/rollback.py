@@ -86,8 +86,10 @@ def _show_plan(stack: Stack, plan: Plan, number: int) -> str:
     target = plan.target
     if plan.code_only and not plan.changes_images:
         what = f"the images of {target} are already running, so --code-only would change nothing"
-        whole = Step("to roll back its settings", suggest.ops(f"rollback {number}"))
-        raise OpsError(what, Advice([*code_only_steps(plan), whole], is_decision=True).render())
+        steps = list(code_only_steps(plan))
+        if not plan.history.switch_away_from(plan.history.revision(number).database):
+            steps.append(Step("to roll back its settings", suggest.ops(f"rollback {number}")))
+        raise OpsError(what, Advice(steps, is_decision=True).render())
     title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
     say(f"{title}, on the stack {stack.name}", "bold")
     say(indent(render(summarize(plan)), "  "))

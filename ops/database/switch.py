@@ -109,6 +109,9 @@ def _progress(plan: Plan, wanted: Switch) -> Progress:
         is_emptied = {earlier.database, *(run.database for run in since if run.release)} == {
             database
         }
+    server = plan.history.switch_to(plan.release, wanted.code)
+    if server.host:  # The command that resumes it must not depend on the stack file's server.
+        wanted = wanted.model_copy(update={"host": server.host, "direct_host": server.direct_host})
     number = plan.history.next_number
     return Progress(switch=wanted, database=database, revision=number, has_emptied_redis=is_emptied)
 

@@ -173,6 +173,19 @@ def test_no_advice_deploys_a_stale_stack_file() -> None:
     play(["a switch", "a stale laptop", "a full Redis"])
 
 
+def test_a_switch_back_that_a_rebuild_has_abandoned_permits_no_rollback_to_its_database() -> None:
+    abandoned = ["a switch back that is killed", "lost servers", "a rebuild with consent"]
+    play(["a switch", *abandoned, "a rollback with consent"])
+
+
+def test_a_rollback_that_version_3_4_has_started_across_a_switch_is_not_resumed() -> None:
+    world = _first_world().copy()
+    EVENTS["a switch"](world)
+    world.production = world.production.run(world.production.plan_rollback("2"), "is killed")
+    assert not world.tracks()[0].advice.is_decision
+    follow_advice(world)
+
+
 @pytest.mark.parametrize("switch", SWITCHES[:2])
 def test_a_rollback_after_a_failed_update_offers_nothing_that_crosses_a_switch(switch: str) -> None:
     play([switch, "a failed firewall update", "a rollback"])

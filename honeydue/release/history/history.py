@@ -289,21 +289,25 @@ class History(Stored):
         if self.switch_record or not runs:
             return self.switch_record
         run = runs[-1]
-        wanted = self.switch_to(run, str(run.code_of or run.commit))
+        wanted = self.switch_to(self.release_of(run), str(run.code_of or run.commit))
         return Progress(switch=wanted, database=run.database, revision=run.number)
 
-    def switch_to(self, revision: Revision, code: str) -> Switch:
-        """Return the arguments of a switch to the database of a revision with a stored release."""
-        host, _, name = revision.database.partition("/")
+    def switch_to(self, release: Release, code: str) -> Switch:
+        """Return the arguments of a switch to this release's database.
+
+        They name its server once there has been another, because a stack file may have either.
+        """
+        host, _, name = release.database.partition("/")
         used = [run.database for run in (self.switch_record, *self.revisions) if run]
         if all(database.startswith(f"{host}/") for database in used if database):
             return Switch(name=name, code=code)
-        direct_host = value(self.release_of(revision).settings, DIRECT_HOST) or ""
+        direct_host = value(release.settings, DIRECT_HOST) or ""
         return Switch(name=name, code=code, host=host, direct_host=direct_host)
 
     def switch_away_from(self, database: str) -> Revision | None:
-        """Return the last switch, if this database was used before it, and is no longer live."""
-        last = next((run for run in reversed(self.revisions) if run.action == "switch"), None)
+        """Return the last switch that took effect, if it left a database that is no longer live."""
+        switches = [run for run in self.revisions if run.action == "switch"]
+        last = next(filter(self._has_taken_effect, reversed(switches)), None)
         if not last or database in ("", last.database, *(run.database for run in self.live)):
             return None
         earlier = {run.database for run in self.revisions if run.number < last.number}
@@ -338,7 +342,12 @@ class History(Stored):
 
         For an unfinished rollback, this is the rollback's own revision, and not its target.
         """
-        rollbacks = (run for run in reversed(self.unfinished_deploys) if run.action == "rollback")
+        # Version 3.4 could start a rollback across a switch, which can no longer be resumed.
+        rollbacks = (
+            run
+            for run in reversed(self.unfinished_deploys)
+            if run.action == "rollback" and not self.switch_away_from(run.database)
+        )
         # A rejected login may be the token's fault, so it does not cancel the operator's choice.
         unable = {key for key, run in self.failures.items() if not run.failed_login}
         return next((run for run in rollbacks if run.release not in unable), self.deployed)

@@ -239,7 +239,7 @@ def _switch_back(history: History, progress: Progress) -> Switch:
     deployed = history.restorable[-1]
     has_run = any(run.action == "switch" and run.has_started for run in history.unfinished_deploys)
     keep_redis = progress.switch.keep_redis or not has_run
-    back = history.switch_to(deployed, str(deployed.number))
+    back = history.switch_to(history.release_of(deployed), str(deployed.number))
     return back.model_copy(update={"keep_redis": keep_redis})
 
 

@@ -26,9 +26,9 @@ def damaged(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Damaged:
     return Damaged(prod)
 
 
-def end_the_switch(prod: FakeProduction, damaged: Damaged, end: End) -> None:
+def end_the_switch(prod: FakeProduction, damaged: Damaged, end: End, line: str = SWITCH) -> None:
     damaged.program.ends["aaaaaaa"] = end
-    assert prod.ops(SWITCH) == 4
+    assert prod.ops(line) == 4
     damaged.program.ends.clear()
 
 
@@ -58,6 +58,8 @@ def test_no_rollback_crosses_a_switch(prod: FakeProduction, damaged: Damaged) ->
     for command in ("rollback", "rollback 2", "rollback 3"):
         prod.refuses(f"{command} --yes --allow-danger", LEFT + "app")
         assert not re.search("--allow-danger|--code-only", prod.output)
+    prod.refuses("rollback --code-only --yes", "already running")
+    assert "ops rollback 2" not in prod.output
     assert prod.ops("deploy ccccccc --yes") == 0
     prod.refuses("rollback 2 --yes", LEFT)
     assert paste(prod, "rollback 2 --code-only") == 0
@@ -176,6 +178,19 @@ def test_a_refused_rebuild_of_a_stale_file_offers_no_deploy(
 def test_conflict_markers_during_a_switch_are_resolved_by_the_switch(
     prod: FakeProduction, damaged: Damaged
 ) -> None:
-    end_the_switch(prod, damaged, "is killed")
+    end_the_switch(prod, damaged, "is killed", f"{SWITCH} --keep-redis")
     prod.file.write_text("<<<<<<< HEAD: {\n=======\n>>>>>>> main\n")
-    prod.refuses("deploy ccccccc --yes", f"ops database switch restored {GOOD}")
+    prod.refuses("deploy ccccccc --yes", f"ops database switch restored {GOOD} --keep-redis")
+
+
+def test_a_switch_is_resumed_on_its_own_server_whichever_the_stack_file_has(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    committed = prod.file.read_text()
+    damaged.has_tables["new.vendor.net/app"] = True
+    damaged.program.edit({"database.host": "new.vendor.net"})
+    end_the_switch(prod, damaged, "is killed", f"database switch app {GOOD} --yes")
+    prod.file.write_text(committed)
+    prod.refuses("rollback --yes", UNFINISHED)
+    assert paste(prod, "database switch") == 0
+    assert damaged.program.running("database.host") == "new.vendor.net"
