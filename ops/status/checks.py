@@ -383,12 +383,14 @@ def _failing_service(
 
 
 def _drifts_to_report(snapshot: Snapshot) -> list[Drift]:
-    running = snapshot.running_command
-    if (running and running.is_local) or snapshot.history.is_stale:
+    running, history = snapshot.running_command, snapshot.history
+    if (running and running.is_local) or history.is_stale:
         return []
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
-    if snapshot.history.unfinished_switch:
+    for release in history.releases_of(history.unfinished_deploys):  # It deletes replaced routes.
+        drifts = [drift for drift in drifts if drift.missing_route in ("", *release.routes)]
+    if history.unfinished_switch:
         return [drift for drift in drifts if not drift.is_stopped]
     return drifts
 

@@ -14,6 +14,7 @@ from lightkube.resources.core_v1 import Pod
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects
 from honeydue.diagnostics.urls import UrlResult
+from honeydue.release.drift.detection import Drift
 from honeydue.release.history.history import Origin
 from ops.pulumi.backend import Update
 from ops.status import checks
@@ -145,3 +146,18 @@ def test_a_damaged_redis_file_is_a_warning_for_a_day(
     cluster = running("redis", "damaged file: its end could not be read\n", hours * 60)
     lines = checks.CLUSTER_CHECKS["Redis data"](snapshot_of(prod, cluster), cluster)
     assert [finding.critical for finding in findings(lines)] == [False] * warnings
+
+
+@pytest.mark.parametrize(("host", "count"), [("api", 1), ("old", 0)])
+def test_a_route_that_an_unfinished_run_has_replaced_is_no_manual_change(
+    prod: FakeProduction, host: str, count: int
+) -> None:
+    before = releases.Production(deployed("aaaaaaa"))
+    prod.set_history(
+        before.run(before.plan(CONFIG | {"honeydue:release": "bbbbbbb"}), "fails").history
+    )
+    rule = {"host": f"{host}.myhoneydue.com", "http": {"paths": [{"path": "/"}]}}
+    ingress = {"metadata": {"name": host}, "spec": {"rules": [rule]}}
+    snapshot = snapshot_of(prod, cluster := FakeCluster())
+    snapshot.drifts = [Drift("Ingress", "", ingress, {}, urn=":Ingress$")]
+    assert len(findings(checks.CLUSTER_CHECKS["objects"](snapshot, cluster))) == count
