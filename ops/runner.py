@@ -18,6 +18,7 @@ from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.local.processes import keep_awake
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.terminal import confirmed, report
@@ -78,7 +79,7 @@ class Commands(typer.Typer):
     """The Typer application of one command module.
 
     `preflight` is a check that runs before each of its commands. `runs_program` is set for
-    commands that normally run the Pulumi program.
+    commands that normally run the Pulumi program, and `only_reads` for those that change nothing.
     """
 
     def __init__(
@@ -87,6 +88,7 @@ class Commands(typer.Typer):
         *,
         needs_cluster: bool = True,
         runs_program: bool = False,
+        only_reads: bool = False,
     ) -> None:
         super().__init__(
             pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
@@ -96,6 +98,7 @@ class Commands(typer.Typer):
         self._preflight = preflight
         self._needs_cluster = needs_cluster
         self._runs_program = runs_program
+        self._only_reads = only_reads
 
     def _check(self, stack: Stack) -> None:
         overrides.refuse_for_a_real_stack(stack.name)
@@ -116,6 +119,8 @@ class Commands(typer.Typer):
 
         @wraps(function)
         def run(stack: Stack, **options: Any) -> None:
+            if not (self._only_reads or options.get("dry_run")):
+                keep_awake()
             try:
                 with stack.in_advice():
                     self._check(stack)

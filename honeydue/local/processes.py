@@ -8,10 +8,11 @@ opens are still not inherited (PEP 446).
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,18 @@ def started(
             yield process
         finally:
             process.terminate()
+
+
+def keep_awake() -> None:
+    """Keep a Mac from idle sleep until this process exits. A failure is ignored."""
+    if tool := shutil.which("caffeinate"):
+        command = [tool, "-i", "-w", str(os.getpid())]
+        # Pulumi waits until the program's output is closed.
+        streams = [(os.POSIX_SPAWN_OPEN, number, os.devnull, os.O_RDWR, 0) for number in (0, 1, 2)]
+        with suppress(OSError):  # In its own process group, it survives a Ctrl-C as we may.
+            os.posix_spawn(
+                tool, command, environment("caffeinate"), file_actions=streams, setpgroup=0
+            )
 
 
 def require(tool: str) -> Path:

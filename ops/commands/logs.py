@@ -22,7 +22,7 @@ TAIL: Final = 100  # lines
 _UNREAD: Final = "Rotated log files and the logs of deleted pods are not available."
 _UNITS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
-app = Commands()
+app = Commands(only_reads=True)
 
 
 def _time(text: str) -> datetime:

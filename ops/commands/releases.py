@@ -15,7 +15,7 @@ from ops.options import AsJson, StackOption
 from ops.runner import Commands
 from ops.terminal import paint, say, table
 
-app = Commands(preflight=None, needs_cluster=False)
+app = Commands(preflight=None, needs_cluster=False, only_reads=True)
 _HEAD = ("Revision", "Time (UTC)", "User", "Action", "Status", "Commit", "Backup", "Details")
 _COLORS = {"deployed": "green", "failed": "red", "pending": "yellow"}
 

@@ -6,7 +6,7 @@ from ops.options import AsJson, StackOption
 from ops.runner import Commands, check_this_machine
 from ops.status.health import read, screen, to_json
 
-app = Commands(preflight=check_this_machine, needs_cluster=False)
+app = Commands(preflight=check_this_machine, needs_cluster=False, only_reads=True)
 
 
 @app.add
