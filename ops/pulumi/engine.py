@@ -22,6 +22,7 @@ from pulumi import RunError, log
 from pulumi.automation import errors, events
 
 from honeydue import fast_imports
+from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError
 from honeydue.local import processes
@@ -230,7 +231,19 @@ class Engine:
                 failures = _failures(diagnostics)
                 if isinstance(error, errors.ConcurrentUpdateError) or not failures:
                     raise
-                raise UpdateError(failures) from None
+                named = [(urn, self._name_the_lost_node(urn, text)) for urn, text in failures]
+                raise UpdateError(named) from None
+
+    def _name_the_lost_node(self, urn: str, message: str) -> str:
+        """Add the node's name to a connection error of the Kubernetes provider."""
+        if "kubernetes:" in urn:
+            with suppress(OpsError):
+                kubeconfig = self._backend.state().kubeconfig
+                servers = shared_client(kubeconfig).servers if kubeconfig else {}
+                for node, url in servers.items():
+                    if f'"{url}/' in message:  # Go quotes the URL if there was no response.
+                        return f"Pulumi lost its connection to the API server on {node}: {message}"
+        return message
 
     def _write_to_log(self, line: str) -> None:
         with suppress(OSError), self.log.open("a") as file:  # The disk may be full in a rollback.

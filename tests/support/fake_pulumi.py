@@ -151,6 +151,8 @@ class FakePulumi:
     """Whether a refresh finds this resource."""
     during_update: Callable[[], object] = lambda: None
     """Runs once the update is recorded. An OpsError fails the update."""
+    failing_urn: str = ""
+    """The resource for which that error is reported, if it is a provider's."""
 
     def install(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
         """Replace Pulumi in this process. `folder` gets the binary that `ops` looks for."""
@@ -284,6 +286,7 @@ class FakePulumi:
             self.during_update()
         except OpsError as error:
             failure = {"message": str(error), "severity": "error", "color": "never"}
+            failure["urn"] = self.failing_urn
             on_event(_event(diagnosticEvent=failure))
             raise automation.CommandError(automation.CommandResult("", "", 255)) from None
 

@@ -4,10 +4,11 @@ from collections.abc import Callable
 
 import pytest
 
+from honeydue.errors import OpsError
 from honeydue.release.run.inputs import Request
-from ops.pulumi.failures import StalePlanError
+from ops.pulumi.failures import StalePlanError, UpdateError
 from tests.support.fake_production import SERVER, FakeProduction
-from tests.support.fake_pulumi import resource
+from tests.support.fake_pulumi import resource, urn
 
 
 @pytest.mark.parametrize(
@@ -30,3 +31,17 @@ def test_an_update_does_not_overwrite_a_run_that_the_command_has_not_seen(
         stack.engine.up(Request(), message="mine")
 
     assert not prod.pulumi.updates
+
+
+def test_the_error_of_a_provider_that_lost_its_api_server_names_the_node(
+    prod: FakeProduction,
+) -> None:
+    def fail() -> None:
+        url = "https://203.0.113.2:6443/apis/apps/v1/namespaces/honeydue/deployments/admin"
+        raise OpsError(f'Patch "{url}": net/http: TLS handshake timeout')
+
+    prod.pulumi.during_update = fail
+    prod.pulumi.failing_urn = urn("kubernetes:apps/v1:Deployment", "admin")
+
+    with pytest.raises(UpdateError, match=r"API server on honeydue-2: .* handshake timeout"):
+        prod.stack.engine.up(Request(), message="mine")
