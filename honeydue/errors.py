@@ -62,6 +62,10 @@ class UnreachableError(PlatformError):
     """A vendor API or the cluster returned no usable response, even after retries."""
 
 
+class LostConnectionError(PlatformError):
+    """A run has waited for the cluster for as long as it may. No step should wait any longer."""
+
+
 class RefusedError(PlatformError):
     """An API rejected a request. `code` is its error code (`forbidden`) or the HTTP status."""
 

@@ -75,6 +75,20 @@ class UrlResult:
         """
         return self.connected and (self.status < 520 or self.status == 524)
 
+    @property
+    def is_from_a_pod(self) -> bool:
+        """True if it got through to the pods, even if they did not respond."""
+        return self.reached_cluster and not self.blocked
+
+    @property
+    def is_silent(self) -> bool:
+        """True if it got to Cloudflare but no node responded, as when one of them is dead."""
+        return self.connected and (self.timed_out or not self.reached_cluster)
+
+    @property
+    def has_arrived(self) -> bool:
+        return self.connected and not self.is_silent
+
 
 @waiting_for("the public URLs")
 def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlResult]:

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Annotated
 
 import typer
+from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
+from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.changes import IMAGES, Change
 from honeydue.config.operation import Deploy, Operation, with_skips
-from honeydue.errors import OpsError
+from honeydue.errors import LostConnectionError, OpsError
 from honeydue.release.history.history import History
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.next_steps import next_steps
+from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import intended
 from honeydue.release.planning.summary import Label, summarize
+from honeydue.release.verification.canary import warning_of_canaries
 from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.options import AllowDanger, BreakLock, DryRun, NoVerify, StackOption, Yes
@@ -114,9 +119,10 @@ def deploy(
 
         with apply.locked(stack, title, observed) as observed:
             write_file = partial(_write_settings, stack, commits)
-            outcome = _release(
-                draft, observed, operation, title, write_file, no_rollback=no_rollback
-            )
+            with _warning_of_canaries(draft, plan):
+                outcome = _release(
+                    draft, observed, operation, title, write_file, no_rollback=no_rollback
+                )
             if outcome == Outcome.DONE:
                 last_deploy.record()
             return outcome
@@ -129,6 +135,22 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
         )
         fix = f"record the running release: {suggest.pulumi('up')}; or rerun with --no-rollback"
         raise OpsError(what, fix)
+
+
+@contextmanager
+def _warning_of_canaries(stack: Stack, plan: Plan) -> Iterator[None]:
+    """Say if the block may leave a canary behind. That needs no state, which may be unreachable."""
+    cluster = stack.connect()
+    try:
+        yield
+    except OpsError as error:
+        if stack.changes and (warning := warning_of_canaries(cluster, plan)):
+            error.what += f"\n  {warning}"
+        raise
+    except KeyboardInterrupt:
+        if stack.changes and (warning := warning_of_canaries(cluster, plan)):
+            say(warning, "yellow")
+        raise
 
 
 def _release(
@@ -144,19 +166,32 @@ def _release(
 
     `draft` is the stack with a temporary settings file that contains the commits to deploy.
     """
-    clock = Clock()
+    clock, cluster = Clock(), draft.connect()
     try:
         if draft.backend.state().pending:
             complete_state(draft, observed.request(operation))
         with apply.once_deployed(draft, write_file):
             apply.run_up(draft, observed.request(operation), title, clock)
     except UpdateError as error:
+        if no_rollback:
+            raise
+        _wait_for(cluster, clock, error)
         earlier = observed.history.unfinished_deploys
-        if no_rollback or len(draft.history().unfinished_deploys) <= len(earlier):
+        if len(draft.history().unfinished_deploys) <= len(earlier):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)
     return apply.conclude(draft, observed.history, clock, Outcome.DONE)
+
+
+def _wait_for(cluster: Cluster, clock: Clock, failure: OpsError) -> None:
+    """Wait until a rollback can reach the cluster. Raises OpsError if it stays unreachable."""
+    try:
+        with cluster.waiting_out_outages(lambda line: clock.say_once(f"to roll back: {line}")):
+            cluster.all(Node)
+    except LostConnectionError:
+        what = f"{failure.what}\n  Nothing was rolled back, because the cluster is unreachable"
+        raise OpsError(what) from None
 
 
 def _write_settings(stack: Stack, commits: Change) -> None:

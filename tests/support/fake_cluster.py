@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
+from types import SimpleNamespace
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 from unittest import mock
 from urllib.parse import parse_qs, urlsplit
@@ -16,6 +17,7 @@ import msgspec
 import pytest
 from lightkube.resources import apps_v1, batch_v1, core_v1
 
+from honeydue.clients.kubernetes import failover
 from honeydue.clients.kubernetes.client import Response, path
 from honeydue.clients.kubernetes.cluster import ETCD, Cluster
 from honeydue.k3s.releases import CARRIED
@@ -127,7 +129,9 @@ class FakeCluster(Cluster):
         """Other objects by kind and name (`configmaps/operation`). Strings are raw responses."""
 
     def own_the_clock(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Make `wait_until` advance `clock` instead of sleeping."""
+        """Make `wait_until` and the wait for an outage advance `clock` instead of sleeping."""
+        time = SimpleNamespace(sleep=self._sleep, monotonic=lambda: self.clock)
+        monkeypatch.setattr(failover, "time", time)
         monkeypatch.setattr(waiting, "sleep", self._sleep)
         monkeypatch.setattr(waiting, "monotonic", lambda: self.clock)
 

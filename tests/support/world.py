@@ -411,7 +411,7 @@ class Clone(Stack):
         return self.world.has_servers
 
     def connect(self) -> Any:
-        return _Anything()
+        return _Anything(waiting_out_outages=nullcontext)
 
 
 _current: Final[list[World]] = []

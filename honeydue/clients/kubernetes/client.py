@@ -31,13 +31,14 @@ from honeydue.clients.kubernetes.failover import (
     TIMED_OUT,
     Connections,
     Failover,
+    Outages,
     cause_of,
     message_in,
     tls_context,
 )
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 from honeydue.health.pods import ENDED
-from honeydue.local.waiting import waiting_for
+from honeydue.local.waiting import Report, waiting_for
 
 NAMESPACE: Final = "honeydue"
 SYSTEM: Final = "kube-system"
@@ -141,6 +142,23 @@ class Kubernetes:
     def current_manager(self) -> str:
         """The name of the control plane node whose API server responded most recently."""
         return self._failover.current_manager
+
+    @contextmanager
+    def waiting_out_outages(self, report: Report) -> Iterator[None]:
+        """Make the block's requests wait for an unreachable cluster, for OUTAGE_SECONDS in all.
+
+        After that they raise LostConnectionError. Any thread may call `report`.
+        """
+        self._failover.outages = Outages(report)
+        try:
+            yield
+        finally:
+            self._failover.outages = None
+
+    @property
+    def lost_seconds(self) -> float:
+        """How long the current `waiting_out_outages` block has been without the cluster."""
+        return self._failover.outages.seconds if self._failover.outages else 0
 
     def all(
         self,

@@ -168,6 +168,10 @@ class Cluster(Kubernetes):
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes
 
+    def has_dead_nodes(self) -> bool:
+        """Return True if a node is down, even if Kubernetes has not noticed that yet."""
+        return any(node.problem for node in self.nodes().values())
+
     @waiting_for("the nodes that do not respond")
     def unreachable_managers(self, names: Collection[str]) -> set[str]:
         """Return those of these nodes that always time out while the others always respond.

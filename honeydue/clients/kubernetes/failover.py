@@ -9,6 +9,8 @@ import json
 import os
 import re
 import ssl
+import threading
+import time
 import weakref
 from base64 import b64decode
 from collections.abc import Mapping
@@ -17,12 +19,15 @@ from typing import Final
 import httpx2
 
 from honeydue import suggest
-from honeydue.errors import UnreachableError
-from honeydue.local.waiting import waiting_for
+from honeydue.errors import LostConnectionError, UnreachableError
+from honeydue.local.waiting import Report, waiting_for
 
 TIMED_OUT: Final = "no response"
 IDLE_SECONDS: Final = 60
 """How long an idle connection is kept. The API server closes it after 90 seconds."""
+OUTAGE_SECONDS: Final = 120
+"""How long a run waits for an unreachable cluster, in all."""
+_RETRY_SECONDS: Final = 3
 
 
 class Connections(httpx2.BaseTransport):
@@ -62,6 +67,31 @@ def _was_connected(error: httpx2.TransportError) -> bool:
     return not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
 
 
+class Outages:
+    """Waits while the cluster is unreachable, and adds up that time for all threads."""
+
+    def __init__(self, report: Report) -> None:
+        self.seconds = 0.0
+        self._report = report
+        self._counted_until = float("-inf")
+        self._lock = threading.Lock()
+
+    def wait(self, since: float, error: UnreachableError) -> None:
+        """Pause before retrying a request that was sent at `since`. Raises LostConnectionError."""
+        if self.seconds < OUTAGE_SECONDS:
+            self._report(f"the cluster is unreachable. Waiting for up to {OUTAGE_SECONDS} s in all")
+            time.sleep(_RETRY_SECONDS)
+        with self._lock:
+            now = time.monotonic()
+            self.seconds += now - max(since, self._counted_until)
+            self._counted_until = now
+        if self.seconds >= OUTAGE_SECONDS:
+            raise LostConnectionError(
+                f"the cluster was unreachable for {OUTAGE_SECONDS} s, which says nothing about "
+                f"the release\n  {error.what}"
+            )
+
+
 class Failover(httpx2.BaseTransport):
     """Tries each Kubernetes API server until one serves the request. Raises UnreachableError."""
 
@@ -70,9 +100,24 @@ class Failover(httpx2.BaseTransport):
         self._transport = transport
         self.current_manager = next(iter(servers))
         """The node whose API server responded most recently. It is tried first."""
+        self.outages: Outages | None = None
+        """While this is set, a request for an object is retried instead of failing."""
 
     @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
+        path = request.url.path
+        # A pod's log is also unavailable if only that pod's node is down.
+        is_for_an_object = path.startswith("/api") and not path.endswith("/log")
+        while True:
+            sent = time.monotonic()
+            try:
+                return self._try_each_server(request)
+            except UnreachableError as error:
+                if not (self.outages and is_for_an_object):
+                    raise
+                self.outages.wait(sent, error)
+
+    def _try_each_server(self, request: httpx2.Request) -> httpx2.Response:
         problems: dict[str, str] = {}
         remaining = sorted(self._servers, key=lambda manager: manager != self.current_manager)
         while remaining:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from pathlib import Path
 
 import pulumi
@@ -83,11 +84,12 @@ def progress(prefix: str = "") -> Report:
     That function raises if Pulumi has exited, which stops the deploy. So a step must call it often.
     """
     shown = ""
+    context = copy_context()  # It has the connection to Pulumi, which other threads do not.
 
     def report(line: str) -> None:
         nonlocal shown
         log = pulumi.log.debug if line == shown else pulumi.log.info
-        log(prefix + line, ephemeral=True)
+        context.copy().run(log, prefix + line, ephemeral=True)
         shown = line
 
     return report

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from honeydue.local.processes import keep_awake
 from honeydue.release.run import steps
+from honeydue.release.run.announcement import progress
 from honeydue.release.run.drift_reverter import DriftReverter
 from honeydue.release.run.failure import recording_failure
 from honeydue.release.run.rollouts import Rollouts
@@ -12,6 +14,8 @@ from honeydue.release.verification.observation import Verification
 
 def deploy(run: Run, declared: Declared) -> None:
     """Apply the declared resources. A step does nothing unless the plan needs it."""
+    if not run.is_from_ops:  # `ops` has done so for its whole command.
+        keep_awake()
     urls = steps.measure_urls(run)
     revision = steps.record_start(run, declared, urls)
     with recording_failure(run, revision):
@@ -23,7 +27,7 @@ def deploy(run: Run, declared: Declared) -> None:
     drift = DriftReverter(run, declared, cluster)
     verification = Verification(cluster, run.plan, urls.for_canaries, urls.before)
     rollouts = Rollouts(run, declared, cluster, drift, verification)
-    with recording_failure(run, revision, rollouts):
+    with recording_failure(run, revision, rollouts), cluster.waiting_out_outages(progress()):
         steps.enter_cluster(run, declared, drift, verification)
         revision.phase = "rollout"
         steps.roll_out_redis(run, rollouts)

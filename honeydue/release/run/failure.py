@@ -4,14 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
 from honeydue.application import rollout
-from honeydue.errors import OpsError, UnreachableError
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import condition, name_of
+from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.release.planning.next_steps import Situation, next_steps, render_tracks
 from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.rollouts import Rollouts
 from honeydue.release.run.run import Run
+from honeydue.release.verification.canary import warning_of_canaries
+
+FAILOVER_TIME: Final = timedelta(minutes=5)
+"""For how long a dead node can make good pods fail, for example because it ran Redis."""
 
 
 @contextmanager
@@ -21,7 +31,8 @@ def recording_failure(
     """Mark the revision `failed` after an error. Add pod logs and the next steps to an OpsError."""
     try:
         yield
-    except OpsError as error:
+    except OpsError as raised:
+        error = _unless_a_node_has_died(run, rollouts.cluster, raised) if rollouts else raised
         _record(revision, rollouts, error)
         what = error.what
         if rollouts and run.plan.target and revision.phase == "rollout":
@@ -31,6 +42,8 @@ def recording_failure(
         fix = "" if isinstance(error, UnreachableError) else error.fix  # The next step is a retry.
         if not run.is_from_ops:  # `ops` may roll back first.
             plan, settings = run.plan, run.plan.settings
+            if rollouts and (warning := warning_of_canaries(rollouts.cluster, plan)):
+                what += f"\n  {warning}"
             drifts = rollouts.drift.remaining if rollouts else plan.drifts
             now = Situation(
                 settings.stack, revision.history, (), drifts, settings.config, plan.origin
@@ -40,6 +53,26 @@ def recording_failure(
     except Exception as bug:  # Its message may contain a secret.
         _record(revision, rollouts, OpsError(f"a step has raised {type(bug).__name__}"))
         raise
+
+
+def _unless_a_node_has_died(run: Run, cluster: Cluster, error: OpsError) -> OpsError:
+    """Return the error, but as the platform's if a node died during the run or just before."""
+    if error.cause != "release":
+        return error
+    was_ready = {name for name, ready in (run.inspection.node_readiness or {}).items() if ready}
+    with suppress(OpsError):
+        recent = was_ready.union(map(name_of, filter(_has_just_changed, cluster.all(Node))))
+        nodes = cluster.nodes()
+        if dead := [name for name in nodes if nodes[name].problem and name in recent]:
+            caveat = f"{', '.join(dead)} has just gone down, so the release may not be at fault"
+            return PlatformError(f"{error.what}\n  {caveat}", error.fix)
+    return error
+
+
+def _has_just_changed(node: Node) -> bool:
+    ready = condition(node, "Ready")
+    since = ready.lastTransitionTime if ready else None
+    return bool(since and datetime.now(UTC) - since < FAILOVER_TIME)
 
 
 def _record(revision: Recorder, rollouts: Rollouts | None, error: OpsError) -> None:

@@ -12,7 +12,7 @@ from honeydue.application.stages import Stage
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.models.services import Service
-from honeydue.errors import OpsError, ReleaseError
+from honeydue.errors import LostConnectionError, OpsError, ReleaseError
 from honeydue.release.run import old_workloads
 from honeydue.release.run.announcement import progress
 from honeydue.release.run.drift_reverter import DriftReverter
@@ -40,7 +40,7 @@ class Rollouts:
         self._started: list[str] = []
         self._run = run
         self._declared = declared
-        self._cluster = cluster
+        self.cluster = cluster
         self._running: dict[str, rollout.Watch] = {}
         self._report = progress()
 
@@ -72,12 +72,12 @@ class Rollouts:
         has_drifted = any(drift.name == name for drift in plan.drifts)
         if has_drifted and not plan.reverts_drift:
             return
-        live = rollout.observed(self._cluster, name, self._report)
+        live = rollout.observed(self.cluster, name, self._report)
         if has_drifted or self._is_unverified(live):
             if plan.target:  # Users are waiting for these pods.
-                rollout.start_all_pods(self._cluster, live)
+                rollout.start_all_pods(self.cluster, live)
             self.verification.watch(name)
-            self._running[name] = rollout.Watch(self._cluster, live, progress())
+            self._running[name] = rollout.Watch(self.cluster, live, progress())
         else:
             self.complete.append(name)
 
@@ -152,7 +152,7 @@ class Rollouts:
                 self._fail(name, error)
 
     def _fail(self, name: str, error: OpsError) -> None:
-        if not self._run.plan.target:
+        if not self._run.plan.target or isinstance(error, LostConnectionError):
             raise error
         self._failures.setdefault(name, error)
         self._running.pop(name, None)
@@ -178,8 +178,8 @@ class Rollouts:
         """Keep a scheduled or single-instance service from running under two names."""
         plan = self._run.plan
         if plan.deploys and (service.singleton or service.schedule):
-            old = old_workloads.predecessors(self._cluster, service, plan.settings.services)
-            old_workloads.stop_predecessors(self._cluster, service, old, self.check_and_report)
+            old = old_workloads.predecessors(self.cluster, service, plan.settings.services)
+            old_workloads.stop_predecessors(self.cluster, service, old, self.check_and_report)
 
     def _is_unverified(self, live: Deployment) -> bool:
         """Return True if the Deployment has changed since its last verified rollout."""

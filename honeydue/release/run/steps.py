@@ -244,7 +244,9 @@ def verify(
     """Run the smoke test, and observe the new pods."""
     report = progress()
     anyway = "" if built.target else evidence.how_to_skip(built)  # A restore gets `next_steps`.
-    request = partial(smoke_test.run, urls.checks, report, has_dead_nodes=run.has_dead_nodes)
+    request = partial(
+        smoke_test.run, urls.checks, report, has_dead_nodes=run.has_dead_nodes, cluster=cluster
+    )
     try:
         responses = request(new_hosts=run.new_hosts)
         notes = smoke_test.judge(responses, urls.before, anyway)

@@ -20,15 +20,20 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.config.models.services import Service
 from honeydue.diagnostics import traffic
-from honeydue.errors import PlatformError, UnreachableError
+from honeydue.diagnostics.diagnosis import is_in_canary
+from honeydue.errors import OpsError, PlatformError
 from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Request, describe
 from honeydue.local.waiting import Report, no_report, wait_until
+from honeydue.release.planning import restore
+from honeydue.release.planning.plan import Plan
 from honeydue.release.verification import evidence, smoke_test
 from honeydue.release.verification.canary_probe import CanaryProbe, Failure
 
 POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5
+_SLOW_POLL: Final = 5
+"""How many seconds of one poll's duration count as observation."""
 _DRAIN_SECONDS: Final = 3
 """How long Traefik may still send requests to a terminating pod."""
 _YEAR: Final = 365 * 24 * 3600
@@ -148,6 +153,24 @@ def _count_statuses(responses: Sequence[Request]) -> str:
     return ", ".join(f"{count} times {status}" for status, count in counts) or "no response"
 
 
+def warning_of_canaries(cluster: Cluster, plan: Plan) -> str:
+    """Return a warning if the run of this plan, which has ended, may have left a canary, or ""."""
+    operation = restore.intended(plan.history, "rollback")
+    names = [name for name in plan.canaries if name in plan.restarts]
+    if not (names and operation):
+        return ""
+    state = "may still be"
+    with suppress(OpsError):
+        names = [name_of(live) for live in cluster.all(Deployment) if is_in_canary(live)]
+        state = "is still"
+    if not names:
+        return ""
+    return (
+        f"An unverified canary of {' or '.join(names)} {state} serving users. "
+        f"To remove it: {restore.rollback_command(plan.history, operation)}"
+    )
+
+
 def unreadable_log(name: str) -> str:
     return f"{name} could not be verified, because Traefik's access log is unreadable on every node"
 
@@ -162,7 +185,8 @@ class _Sample:
         since = _ready_since(self.new_pods)  # by the node's clock, like the access log
         self.trial = Trial(baseline=baseline, since=since or datetime.now(UTC), share=1)
         self.was_read = False
-        self._began = self._read_at = time.monotonic()
+        self._read_at = time.monotonic()
+        self._polled_at = self._read_at - cluster.lost_seconds
         self._logged: set[Request] = set()
         self._own: set[Request] = set()
 
@@ -172,22 +196,22 @@ class _Sample:
         return traffic.served_by(self.new_pods, own), traffic.served_by(self._old_pods, own)
 
     def update(self) -> Trial:
-        now = time.monotonic()
-        with suppress(UnreachableError):
-            log = traffic.read(self._cluster, now - self._read_at + 5)  # The set drops the overlap.
-            self._logged.update(
-                request for request in log.requests if request.at >= self.trial.since
-            )
-            self._own.update(log.own)
-            if log.is_complete:
-                self._read_at = now
-            if log.is_readable:
-                self.was_read = True
-            self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
+        asked_at = time.monotonic()
+        log = traffic.read(self._cluster, asked_at - self._read_at + 5)  # The set drops overlaps.
+        self._logged.update(request for request in log.requests if request.at >= self.trial.since)
+        self._own.update(log.own)
+        if log.is_complete:
+            self._read_at = asked_at
+        if log.is_readable:
+            self.was_read = True
+        self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
+        # We send no requests while we are offline or asleep, so that time does not count.
+        now = time.monotonic() - self._cluster.lost_seconds
+        elapsed, self._polled_at = min(now - self._polled_at, POLL_SECONDS + _SLOW_POLL), now
         ready_old_pods = sum(is_true(pod, "Ready") for pod in self._old_pods)
         self.trial = replace(
             self.trial,
-            seconds=now - self._began,
+            seconds=self.trial.seconds + elapsed,
             new=traffic.served_by(self.new_pods, self._logged),
             old=traffic.served_by(self._old_pods, self._logged),
             share=1 / (ready_old_pods + 1),

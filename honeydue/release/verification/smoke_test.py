@@ -6,11 +6,12 @@ import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import dropwhile
+from itertools import dropwhile, takewhile
 from typing import Final
 from urllib.parse import urlsplit
 
 from honeydue import health
+from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config.models import middlewares, services
 from honeydue.config.models.middlewares import PASSWORDS
 from honeydue.config.models.services import Middleware, Route, Service, Services
@@ -25,6 +26,8 @@ from honeydue.release.verification import streak
 NEW_HOST_SECONDS: Final = 300
 """How long a new host may take to appear in DNS and to get its certificate."""
 PAUSE_SECONDS: Final = 2
+_ENOUGH: Final = 3
+"""How many responses can fail a required path if most requests are stopped on their way."""
 _UNITS: Final = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "": 1}
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
@@ -164,11 +167,14 @@ def run(
     new_hosts: Collection[str] = (),
     has_dead_nodes: bool = False,
     at_least: int = 0,
+    cluster: Cluster | None = None,
 ) -> list[UrlResult]:
     """Request the URLs until each has passed or failed, and return the result of each.
 
     `streak.verdict` judges each required path on one host. That path gets `at_least` responses from
     its first success on, if they fit in the time. Any other URL must work once.
+
+    If a request gets no response, `cluster` shows whether a node has died, or we were offline.
     """
     paths = required_paths(url_checks)
     series = {
@@ -176,25 +182,37 @@ def run(
             check,
             needs_a_streak=check in paths,
             is_new=urlsplit(check.url).hostname in new_hosts,
-            ignores_timeouts=has_dead_nodes,
             at_least=at_least,
             interval=len(paths) * max(check.interval, 1 / streak.REQUESTS_PER_SECOND),
         )
         for check in url_checks
     }
+
+    def lost_seconds() -> float:
+        return cluster.lost_seconds if cluster else 0
+
     line = "smoke test"
     report(line)
-    while pending := [own for own in series.values() if not own.result()]:
-        now = time.monotonic()
-        if due := [own.check for own in pending if own.due <= now]:
-            for result in urls.check(due):
-                series[result.url].add(result, now)
-                if result.error:
-                    line = f"smoke test: {result.url}: {result.error}"
-        else:
+    while True:
+        lost = lost_seconds()
+        now = time.monotonic() - lost
+        results = [own.result(now, has_dead_nodes=has_dead_nodes) for own in series.values()]
+        pending = [own for own, result in zip(series.values(), results, strict=True) if not result]
+        if not pending:
+            return [result for result in results if result]
+        if not (due := [own.check for own in pending if own.due <= now]):
             report(line)
             time.sleep(min(PAUSE_SECONDS, *(own.due - now for own in pending)))
-    return [final for own in series.values() if (final := own.result())]
+            continue
+        responses = urls.check(due)
+        if cluster and not all(response.has_arrived for response in responses):
+            has_dead_nodes |= cluster.has_dead_nodes()
+        if lost_seconds() > lost:  # Those requests say nothing.
+            continue
+        for response in responses:
+            series[response.url].add(response, now)
+            if response.error:
+                line = f"smoke test: {response.url}: {response.error}"
 
 
 @dataclass
@@ -204,57 +222,64 @@ class _Series:
     check: UrlCheck
     needs_a_streak: bool
     is_new: bool
-    ignores_timeouts: bool
     at_least: int
     interval: float
     due: float = 0
     began: float = 0
-    last: UrlResult | None = None
-    responses: list[UrlResult] = field(default_factory=list)
-    """The results that say something about the pods."""
-    obstacle: str = ""
-    """Why the latest of the other results does not."""
+    results: list[UrlResult] = field(default_factory=list)
 
     def add(self, result: UrlResult, sent: float) -> None:
-        may_be_a_dead_node = self.ignores_timeouts and result.timed_out
-        counts = result.reached_cluster and not result.blocked and not may_be_a_dead_node
-        if not self.last or (counts and self.is_new and not self.responses):
+        is_first_response = result.is_from_a_pod and not any(
+            earlier.is_from_a_pod for earlier in self.results
+        )
+        if not self.results or (self.is_new and is_first_response):
             self.began = sent
-        if counts:
-            self.responses.append(result)
-        else:
-            self.obstacle = result.blocked or result.error
-        self.last = result
+        self.results.append(result)
         pause = PAUSE_SECONDS if result.error or result.blocked else 0
         self.due = sent + max(self.interval, pause)
 
-    def result(self) -> UrlResult | None:
+    def result(self, now: float, *, has_dead_nodes: bool) -> UrlResult | None:
         """Return the final result, or None if it needs more requests."""
-        last, seconds = self.last, time.monotonic() - self.began
-        failures = [response for response in self.responses if response.error]
-        if not last or (last.blocked and last.status != 429):  # Only a rate limit ends by itself.
+        if not self.results:
+            return None
+        last, seconds = self.results[-1], now - self.began
+        if last.blocked and last.status != 429:  # Only a rate limit ends by itself.
             return last
-        if not (self.needs_a_streak and self.responses):
+        responses = [result for result in self.results if result.is_from_a_pod]
+        if has_dead_nodes:
+            responses = [response for response in responses if not response.timed_out]
+            silent = list(takewhile(lambda result: result.is_silent, reversed(self.results)))
+            if len(silent) >= streak.IN_A_ROW:
+                return last
+            is_too_early = self.needs_a_streak and last.is_measured and len(responses) < _ENOUGH
+            if silent or is_too_early:
+                return None
+        if not (self.needs_a_streak and responses):
             is_on_its_way = self.is_new and not last.reached_cluster
             timeout = NEW_HOST_SECONDS if is_on_its_way else urls.TIMEOUT_SECONDS
             return None if (last.error or last.blocked) and seconds < timeout else last
-        successes = [not response.error for response in self.responses]
+        return self._judge_streak(responses, seconds)
+
+    def _judge_streak(self, responses: Sequence[UrlResult], seconds: float) -> UrlResult | None:
+        """`responses` are the results that say something about the pods."""
+        obstacles = [result for result in self.results if result not in responses]
+        successes = [not response.error for response in responses]
         verdict = streak.verdict(successes, seconds)
-        awake = list(dropwhile(lambda response: response.error, self.responses))
-        has_time = seconds < urls.TIMEOUT_SECONDS and not self.obstacle
+        awake = list(dropwhile(lambda response: response.error, responses))
+        has_time = seconds < urls.TIMEOUT_SECONDS and not obstacles
         if verdict == "wait" or (len(awake) < self.at_least and has_time):
             return None
-        is_cut_short = self.obstacle and len(self.responses) < streak.IN_A_ROW
-        if is_cut_short and len(failures) < 3:
-            seen = f". It also got {self._describe(failures)}" if failures else ""
-            return replace(last, error="", blocked=self.obstacle + seen)
+        failures = [response for response in responses if response.error]
+        count = f"{len(failures)} of {len(responses)} requests failed"
+        if obstacles and len(responses) < streak.IN_A_ROW and len(failures) < _ENOUGH:
+            why = obstacles[-1].blocked or obstacles[-1].error
+            if failures:
+                why += f". It also got {failures[-1].error} ({count})"
+            return replace(self.results[-1], error="", blocked=why)
         if verdict == "pass":  # Earlier failures do not count, because a database may have slept.
             return replace(awake[0], series=streak.count(successes[-len(awake) :]))
-        error = self._describe(failures)
+        error = f"{failures[-1].error} ({count})"
         return replace(failures[-1], error=error, series=streak.count(successes))
-
-    def _describe(self, failures: Sequence[UrlResult]) -> str:
-        return f"{failures[-1].error} ({len(failures)} of {len(self.responses)} requests failed)"
 
 
 def judge(results: list[UrlResult], before: Mapping[str, Counts], anyway: str = "") -> list[str]:

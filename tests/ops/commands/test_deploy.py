@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import re
 import signal
 import subprocess
@@ -19,6 +20,7 @@ from honeydue.release.planning.summary import render
 from honeydue.release.run.announcement import preview_summary
 from honeydue.release.run.inspection import inspect_cluster
 from ops import cli
+from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import CLOUDFLARE, HETZNER, RECORD, FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
@@ -196,6 +198,47 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
     assert "the rollback failed too" in prod.output
     assert prod.ops("deploy badbad0 --yes") == 4
     assert re.search("(?s)needs a decision.*ops database restore backup2", prod.output)
+
+
+def go_offline_in_the_deploy(prod: FakeProduction, program: FakeProgram, seconds: float) -> None:
+    def go_offline() -> None:
+        program.meanwhile = lambda: None
+        prod.cluster.health = dict.fromkeys(prod.cluster.listed, NO_RESPONSE)
+        prod.cluster.later[prod.cluster.clock + seconds] = prod.cluster.health.clear
+
+    program.meanwhile = go_offline
+
+
+def test_the_automatic_rollback_waits_for_the_cluster(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    go_offline_in_the_deploy(prod, program, 100)
+    assert prod.ops("deploy badbad0 --yes") == 3
+    assert "the cluster is unreachable. Waiting" in prod.output
+    assert "unverified" not in prod.output
+
+
+def test_a_deploy_that_stays_offline_says_that_its_canary_may_be_serving(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    go_offline_in_the_deploy(prod, program, 600)
+    assert prod.ops("deploy badbad0 --yes") == 4
+    assert "Nothing was rolled back" in prod.output
+    assert re.search("canary of api.* may still be serving .* it: ops rollback 1\n", prod.output)
+    assert 120 <= prod.cluster.clock < 130
+
+
+@pytest.mark.parametrize("command", ["deploy bbbbbbb --yes", "rollback 1 --dry-run", "releases"])
+@pytest.mark.usefixtures("program")
+def test_only_a_command_that_changes_something_keeps_a_mac_awake(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    prod.install_tool("caffeinate", "")
+    spawn = mock.Mock(side_effect=PermissionError)
+    monkeypatch.setattr("honeydue.local.processes.os", mock.Mock(wraps=os, posix_spawn=spawn))
+    assert prod.ops(command) == 0
+    options = [call.args[1][1:] for call in spawn.mock_calls]
+    assert options == ([["-i", "-w", str(os.getpid())]] if "--yes" in command else [])
 
 
 def test_a_url_that_failed_before_causes_no_rollback_and_no_success(

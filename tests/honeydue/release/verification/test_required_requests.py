@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from itertools import chain, cycle, pairwise
@@ -15,6 +15,7 @@ import httpx
 import pytest
 
 from honeydue.diagnostics import urls
+from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import ReleaseError
 from honeydue.health.requests import Counts
 from honeydue.health.urls import UrlCheck
@@ -23,7 +24,8 @@ from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.summary import render, summarize
 from honeydue.release.verification import smoke_test, streak
 from rehearsal.cluster.certificates import self_signed
-from tests.support import sample
+from tests.support import sample, sampling
+from tests.support.fake_api import FakeApi
 from tests.support.program import rerun, shows
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, plaintext
@@ -124,11 +126,66 @@ def test_a_path_passes_once_its_database_is_awake(site: Site) -> None:
     assert site.verify() == []
 
 
+def dying_node() -> FakeApi:
+    """Return a cluster that has lost a node since the run inspected it."""
+    cluster = FakeApi()
+    cluster.lose("honeydue-1")
+    return cluster
+
+
 @pytest.mark.parametrize("status", [0, 522])
-def test_a_dead_node_in_dns_is_not_the_releases_fault(site: Site, status: int) -> None:
-    site.status = cycle([200, 200, status]).__next__
-    notes = site.verify(has_dead_nodes=True)
-    assert bool(notes) == (status == 0), "after timeouts, too few responses fit in the time"
+def test_a_node_that_dies_during_the_run_is_not_the_releases_fault(site: Site, status: int) -> None:
+    site.status = cycle([status, status, 200]).__next__
+    site.verify(cluster=dying_node())
+
+
+@pytest.mark.parametrize("statuses", [[0], [0, 500, 500], [200] + [0] * 10])
+def test_a_dead_node_excuses_neither_errors_nor_ten_timeouts_in_a_row(
+    site: Site, statuses: list[int]
+) -> None:
+    site.status = cycle(statuses).__next__
+    with pytest.raises(ReleaseError, match=PATH):
+        site.verify(cluster=dying_node())
+
+
+@pytest.mark.sampled
+def test_invariant_36_a_third_of_the_requests_time_out_and_good_runs_pass(
+    monkeypatch: pytest.MonkeyPatch, site: Site
+) -> None:
+    chance, cluster = Random(sampling.SEED), dying_node()
+    nodes = cluster.nodes()
+    monkeypatch.setattr(cluster, "nodes", lambda: nodes)
+
+    def check(checks: Sequence[UrlCheck]) -> list[UrlResult]:
+        results = [
+            UrlResult(check.service_name, check.url, 0, 10, "timed out", timed_out=True)
+            if chance.random() < 1 / 3
+            else UrlResult(check.service_name, check.url, 200, 0)
+            for check in checks
+        ]
+        site.clock += urls.RESPONSE_SECONDS * any(result.timed_out for result in results)
+        return results
+
+    monkeypatch.setattr(urls, "check", check)
+    runs, failures = 300 * sampling.FACTOR, 0
+    for _ in range(runs):
+        try:
+            site.verify(cluster=cluster)
+        except ReleaseError:
+            failures += 1
+    assert failures <= runs / 100
+
+
+def test_requests_that_fail_while_we_are_offline_do_not_count(
+    monkeypatch: pytest.MonkeyPatch, site: Site
+) -> None:
+    cluster = FakeApi()
+    cluster.own_the_clock(monkeypatch, smoke_test)
+    cluster.go_offline(60)
+    site.status = lambda: 0 if cluster.health else 200
+    with cluster.waiting_out_outages(no_report):
+        assert site.verify(cluster=cluster) == []
+    assert sum(request.url.path == PATH for _, request in site.requests) == 1 + streak.IN_A_ROW
 
 
 @pytest.mark.parametrize("obstacle", [401, 429])
