@@ -320,8 +320,11 @@ def advice(service: str, statuses: Iterable[int], rejects_login: bool, anyway: s
 
 
 def describe_passed(results: Iterable[UrlResult]) -> str:
-    """Return the required paths that have passed, as in `api /api/tasks/`, or ""."""
-    passed = [own for own in results if own.is_required and not (own.error or own.blocked)]
-    return ", ".join(
-        dict.fromkeys(f"{own.service_name} {urlsplit(own.url).path}" for own in passed)
-    )
+    """Return the required paths that have passed and never failed, as in `api /api/tasks/`."""
+    required = [
+        (f"{result.service_name} {urlsplit(result.url).path}", result)
+        for result in results
+        if result.is_required and not result.blocked
+    ]
+    failed = {name for name, result in required if result.error}
+    return ", ".join(dict.fromkeys(name for name, _ in required if name not in failed))
