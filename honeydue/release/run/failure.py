@@ -12,7 +12,7 @@ from lightkube.resources.core_v1 import Node
 from honeydue import suggest
 from honeydue.application import rollout
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.kubernetes.objects import condition, name_of
+from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError, PlatformError, UnreachableError
 from honeydue.release.planning.next_steps import Situation, next_steps, render_tracks
 from honeydue.release.run.recorder import Recorder
@@ -70,8 +70,8 @@ def _unless_a_node_has_died(run: Run, cluster: Cluster, error: OpsError) -> OpsE
 
 
 def _has_just_changed(node: Node) -> bool:
-    ready = condition(node, "Ready")
-    since = ready.lastTransitionTime if ready else None
+    conditions = filled(node.status).conditions or ()
+    since = next((own.lastTransitionTime for own in conditions if own.type == "Ready"), None)
     return bool(since and datetime.now(UTC) - since < FAILOVER_TIME)
 
 
