@@ -233,7 +233,8 @@ def first_startup_migration(plan: Plan, target: int) -> Revision | None:
     """Return the oldest deploy after `target` whose code may have migrated without `preDeploy`."""
     for run in _later_runs(plan.history, target, plan.release.database):
         has_other_code = run.backup or plan.may_migrate_on_startup(run.images)
-        if has_other_code and run.has_started and not (run.rollback_to or run.migrations):
+        is_new = run.number > target and not (run.rollback_to or run.migrations)
+        if has_other_code and run.has_started and is_new:
             return run
     return None
 

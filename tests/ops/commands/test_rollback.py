@@ -27,7 +27,7 @@ def program(prod: FakeProduction) -> FakeProgram:
 
 
 def kill_early(prod: FakeProduction, plan: Plan) -> None:
-    prod.set_history(plan.started([], TIME))
+    prod.set_history(plan.started({}, TIME))
 
 
 def test_after_a_failed_update_of_the_firewall_the_operator_chooses(
@@ -112,3 +112,8 @@ def test_a_rollback_names_the_oldest_deploy_that_may_have_migrated_at_startup(
     assert prod.ops("rollback 2 --dry-run") == 0
     (line,) = re.findall("migration +(.*)", prod.output)
     assert line == f"revision 3 (bbbbbbb) may have migrated at startup. {backup} preceded it"
+
+    assert prod.ops("rollback 2 --yes") == 0
+    program.up({"release": "ddddddd"})
+    assert prod.ops("rollback --dry-run") == 0
+    assert "revision 7 (ddddddd) may have migrated" in prod.output, "3 was rolled back earlier"
