@@ -28,6 +28,7 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.lock import NAME, Operation, current, is_alive, read_lock
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.errors import OpsError
+from honeydue.local.processes import run
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack
 from ops.terminal import confirmed, say
@@ -126,10 +127,16 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
 
 
 def _wait_for_processes(processes: Sequence[str], locked: OpsError) -> None:
-    if any(map(is_alive, processes)):
+    if any(map(_is_pulumi, processes)):
         say(f"{sanitize(locked.what)}\nWaiting for it to finish …")
-    while any(map(is_alive, processes)):
+    while any(map(_is_pulumi, processes)):
         time.sleep(1)
+
+
+def _is_pulumi(process: str) -> bool:
+    """Return False if the process has exited, or if its ID was reused, as after a reboot."""
+    command = run("ps", "-ww", "-o", "command=", "-p", process).stdout
+    return is_alive(process) and bool(re.search(r"(^|/)pulumi\s", command))
 
 
 def _was_killed(held: OpsError) -> bool:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import os
 import socket
+import subprocess
+from contextlib import suppress
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -152,11 +155,15 @@ def test_locks_of_another_machine_are_broken_only_if_the_operator_confirms_the_k
     assert (not prod.pulumi.lock) == (answer == "y")
 
 
-def test_pulumis_lock_is_kept_until_its_local_process_has_exited(
-    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("name", ["pulumi", "another"])
+def test_pulumis_lock_is_kept_only_while_its_local_process_is_a_running_pulumi(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    prod.pulumi.lock = f"anna@{socket.gethostname()} (pid {os.getpid()})"
-    monkeypatch.setattr("time.sleep", mock.Mock(side_effect=KeyboardInterrupt))
-    with pytest.raises(KeyboardInterrupt):
-        lock.break_pulumi_lock(prod.stack, force=True)
-    assert prod.pulumi.lock
+    command = [f"/a folder/{name}", "-"]
+    with subprocess.Popen(command, executable="cat", stdin=subprocess.PIPE) as process:
+        prod.pulumi.lock = f"anna@{socket.gethostname()} (pid {process.pid})"
+        waiting = SimpleNamespace(sleep=mock.Mock(side_effect=KeyboardInterrupt))
+        monkeypatch.setattr(lock, "time", waiting)
+        with suppress(KeyboardInterrupt):
+            lock.break_pulumi_lock(prod.stack, force=True)
+    assert bool(prod.pulumi.lock) == (name == "pulumi")
