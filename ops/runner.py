@@ -16,7 +16,7 @@ import typer
 
 from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
-from honeydue.config import overrides
+from honeydue.config import overrides, stacks
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.processes import keep_awake
 from ops.pulumi import passphrase
@@ -119,6 +119,8 @@ class Commands(typer.Typer):
 
         @wraps(function)
         def run(stack: Stack, **options: Any) -> None:
+            if len(stacks.real_stacks(stack.folder)) > 1:
+                print(f"stack: {stack.name}", file=sys.stderr, flush=True)
             if not (self._only_reads or options.get("dry_run")):
                 keep_awake()
             try:

@@ -28,10 +28,14 @@ def short_name(full_name: str) -> str:
 
 def is_the_only_one(stack: str, project: Path) -> bool:
     """Return True if this stack is production, and a command without a stack can mean no other."""
+    selected = {short_name(stack), short_name(os.environ.get("PULUMI_STACK") or stack)}
+    return real_stacks(project) | selected == {PRODUCTION}
+
+
+def real_stacks(project: Path) -> set[str]:
+    """Return the names of the stacks that have a file, except the rehearsal in every clone."""
     names = {file.stem.removeprefix("Pulumi.") for file in project.glob("Pulumi.*.yaml")}
-    names -= {"rehearsal"}  # Every clone has that file.
-    names |= {short_name(stack), short_name(os.environ.get("PULUMI_STACK") or stack)}
-    return names == {PRODUCTION}
+    return names - {"rehearsal"}
 
 
 def title(stack: str) -> str:

@@ -97,3 +97,14 @@ def test_a_command_of_a_similar_tool_is_unknown_but_shows_ours(
     error = capsys.readouterr().err
     assert cli.HINTS[name] in error
     assert "hunter2" not in error
+
+
+@pytest.mark.parametrize(("other", "first"), [("rehearsal", ""), ("staging", "stack: prod\n")])
+def test_with_two_real_stacks_a_command_names_its_stack_on_stderr(
+    prod: FakeProduction, capsys: pytest.CaptureFixture[str], other: str, first: str
+) -> None:
+    (prod.folder / f"Pulumi.{other}.yaml").touch()
+    assert cli.main(["releases", "--json"]) == 0
+    output = capsys.readouterr()
+    assert output.err == first
+    assert json.loads(output.out)
