@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from honeydue.config.loading import stack_file
 from honeydue.config.operation import Operation
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
@@ -63,7 +64,16 @@ class Observed:
         """Return what the Pulumi program will do for this operation. Raises OpsError."""
         file = {} if operation.is_rollback else stack.settings.decrypted()
         state = stack.backend.state()
-        inputs = Inputs.of(stack.name, operation, state, file, stack.settings.checked)
+        # A rollback's draft is empty, so look at the operator's file.
+        written = stack_file.written(stack.folder / stack.settings.file.name)
+        inputs = Inputs.of(
+            stack.name,
+            operation,
+            state,
+            file,
+            written=written,
+            validate_file=stack.settings.checked,
+        )
         return make_plan(inputs, self.inspection or Inspection(), stack.folder)
 
     def situation(self, stack: Stack) -> Situation:

@@ -12,10 +12,11 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config import stacks, versions
 from honeydue.config.changes import INHERITED_VALUES, value
+from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
-from honeydue.config.loading.parsing import parse, read_services
+from honeydue.config.loading.parsing import read_services
 from honeydue.config.models import preset
-from honeydue.config.models.cluster import ClusterSettings
+from honeydue.config.models.cluster import ClusterSettings, Operator
 from honeydue.config.models.database import DatabaseBackups
 from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import Services
@@ -40,7 +41,7 @@ class StackSettings(SettingsFile):
     def checked(self) -> Settings:
         """Validate and return all settings. Raises an OpsError that lists every invalid one."""
         try:
-            return parse(self._cli.stack, self.decrypted())
+            return stack_file.validate(self._cli.stack, self.decrypted(), self.file)
         except SettingsError as error:
             raise OpsError(str(error)) from None
 
@@ -72,6 +73,12 @@ class StackSettings(SettingsFile):
         return str(self.get("honeydue:cluster.location") or default)
 
     @property
+    def operator(self) -> Operator:
+        with suppress(ValidationError):
+            return Operator.model_validate(value(self.decrypted(), "honeydue:operator"))
+        return self.checked().operator  # Raises an error that explains the setting.
+
+    @property
     def protect(self) -> bool:
         return str(self.get("honeydue:protect")).lower() != "false"
 
@@ -95,7 +102,8 @@ class StackSettings(SettingsFile):
 
     @property
     def zone_id(self) -> str:
-        return self.get("honeydue:dns.zoneId") or ""
+        written = self.get("honeydue:dns.zoneId")
+        return self._secret("honeydue:dns.zoneId") if isinstance(written, dict) else written or ""
 
     @property
     def origin_has_tls(self) -> bool:

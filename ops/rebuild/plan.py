@@ -143,4 +143,5 @@ def _release(facts: Facts, options: Options, scope: Scope) -> Iterator[Line]:
         command = options.command(from_file=True)
         yield "ignored", f"these changes in {file}. To apply them, run `{command}`:"
         pairs = {path: (changes.value(restored, path), edits[path]) for path in edits}
-        yield from (("", f"  {label} {text}") for label, text in describe_changes(pairs))
+        for label, text in describe_changes(pairs, plan.encrypted):
+            yield "", f"  {label} {text}"

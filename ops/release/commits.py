@@ -19,7 +19,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
     `wanted` is a commit in the repository of `service`, or of the application if `service` is
     empty. It defaults to HEAD.
     """
-    config = stack.settings.written()
+    config = stack.settings.decrypted()
     declared = stack.settings.services
     if service and service not in declared:
         raise OpsError(
@@ -54,7 +54,7 @@ def running_commits(stack: Stack) -> dict[str, str]:
 
 def _with_new_services(stack: Stack, commits: dict[str, str]) -> dict[str, str]:
     """Add the HEAD of each repository that has no commit in the stack file yet."""
-    config = stack.settings.written()
+    config = stack.settings.decrypted()
     built = services.built(stack.settings.services)
     for checkout in (Checkout(stack.folder, config, service) for service in built):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):

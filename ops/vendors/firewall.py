@@ -94,7 +94,7 @@ def undeclared_rules(stack: Stack) -> list[str]:
     ]
     declared = {
         (protocol, port, ip_network(str(source)))
-        for _, protocol, port, sources in inbound(stack.settings.checked().operator, cloudflare)
+        for _, protocol, port, sources in inbound(stack.settings.operator, cloudflare)
         for source in sources
     }
     _, firewall = _find(stack)

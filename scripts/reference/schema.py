@@ -12,8 +12,8 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 from pydantic import BeforeValidator, SecretStr
 
-from honeydue.config import release_settings
-from honeydue.config.changes import ENVIRONMENT, SECRETS
+from honeydue.config.changes import ENVIRONMENT, SECRETS, short_name
+from honeydue.config.loading.parsing import may_be_encrypted
 from honeydue.config.models import preset
 from honeydue.config.models.base import MAY_BE_OFF, Matches
 from honeydue.config.models.services import (
@@ -112,8 +112,7 @@ def _value(annotation: Any, path: str) -> Schema:
     if get_origin(kind) in (tuple, dict):
         return _collection(kind, path) | _constraints(metadata)
     scalar = _scalar(kind, metadata) | _constraints(metadata)
-    # Infrastructure settings may be encrypted too: see `parsing.encryption_errors`.
-    return scalar if release_settings.is_release_setting(path) else _any_of(scalar, _ENCRYPTED)
+    return _any_of(scalar, _ENCRYPTED) if may_be_encrypted(short_name(path)) else scalar
 
 
 def _collection(kind: Any, path: str) -> Schema:

@@ -127,6 +127,7 @@ def test_schema_and_program_agree(path: str, value: object, is_valid: bool) -> N
         ("operator.apiCidrs.0", ENCRYPTED, True),
         ("database.password", ENCRYPTED, True),
         ("database.host", ENCRYPTED, False),
+        ("cluster.name", ENCRYPTED, False),
         ("environment.DB_HOST", ENCRYPTED, False),
         ("hcloudToken", "plaintext", False),
         ("database.password", "plaintext", False),

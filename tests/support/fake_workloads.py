@@ -26,7 +26,8 @@ BACKUPS: Final = {
 def add_database(prod: FakeProduction) -> None:
     """Add a database with backups to the stack file."""
     connection = {"host": "db.vendor.net", "name": "app", "user": "app"}
-    secrets = {"password": secure(DATABASE_PASSWORD), "backups": BACKUPS}
+    encrypted = {key: secure(BACKUPS[key]) for key in ("accessKey", "secretKey", "password")}
+    secrets = {"password": secure(DATABASE_PASSWORD), "backups": BACKUPS | encrypted}
     prod.edit({"honeydue:database": connection | secrets})
 
 

@@ -33,6 +33,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.clients.registry import Credentials
 from honeydue.config import changes
 from honeydue.config.changes import Config
+from honeydue.config.loading.messages import SettingsError
 from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy
@@ -362,6 +363,13 @@ class _Settings(StackSettings):
     def decrypted(self) -> dict[str, Any]:
         return self.written()
 
+    def checked(self) -> Settings:
+        """This file has no encryption, so only the other rules apply."""
+        try:
+            return settings_of(self.written())
+        except SettingsError as error:
+            raise OpsError(str(error)) from None
+
     def set(self, path: str, new: Any, **_: bool) -> None:
         self.store[self.key] = changes.applied(self.written(), {path: new})
 
@@ -484,8 +492,8 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("release.apply.acquire_lock", "commands.repair.acquire_lock_if_possible"):
         monkeypatch.setattr(f"ops.{name}", _lock)
     planning = "honeydue.release.planning"
-    for name in ("ops.pulumi.settings", f"{planning}.restore", f"{planning}.next_steps"):
-        monkeypatch.setattr(f"{name}.parse", lambda _, config: settings_of(config))
+    for name in (f"{planning}.restore", f"{planning}.next_steps"):
+        monkeypatch.setattr(f"{name}.parse", lambda _, config, **__: settings_of(config))
     monkeypatch.setattr(Release, "of", _cached_release)
     replacements: dict[str, Any] = {
         "ops.rebuild.steps.acquire_lock_if_possible": _lock,

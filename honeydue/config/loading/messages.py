@@ -62,18 +62,18 @@ def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> Fields:
     for field in section.model_fields.values():
         path = (*place, str(field.alias))
         by_place[path] = field
-        for inner in _sections_in(field.annotation):
+        for inner in sections_in(field.annotation):
             by_place |= fields(inner, path)
     return by_place
 
 
-def _sections_in(kind: object) -> list[type[BaseModel]]:
+def sections_in(kind: object) -> list[type[BaseModel]]:
     """Return the models in a type annotation. Skip dicts, because their keys are user-defined."""
     if isinstance(kind, type) and issubclass(kind, BaseModel):
         return [kind]
     if get_origin(kind) is dict:
         return []
-    return [section for part in get_args(kind) for section in _sections_in(part)]
+    return [section for part in get_args(kind) for section in sections_in(part)]
 
 
 def is_secret(field: FieldInfo) -> bool:

@@ -23,6 +23,8 @@ from honeydue.config.models.services import Service, Services
 from honeydue.config.models.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
+_PRIVATE: Final = ("operator.", "dns.zoneId.", "dns.adminEmails.", "database.backups.", "alerts.")
+"""The settings that are not secrets, but may be encrypted, because no command prints them."""
 OneSection = TypeVar("OneSection", bound=Section)
 
 
@@ -195,8 +197,9 @@ def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
 
 def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
     """Yield errors for plaintext secrets, and for encrypted values that must be plaintext."""
-    secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
-    for place, value in _values({_short(key): section for key, section in written.items()}):
+    known = fields(Settings)
+    secrets = {place for place, field in known.items() if is_secret(field)}
+    for place, value in leaves({_short(key): section for key, section in written.items()}):
         is_encrypted = isinstance(value, dict)
         if names_in(place) in secrets or place[0] == "secrets":
             if value and not is_encrypted:
@@ -214,6 +217,13 @@ def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
                     "must not be encrypted: a rollback would write it back in plaintext",
                     "",
                 )
+            elif names_in(place) in known and not may_be_encrypted(".".join(names_in(place))):
+                yield place, "must not be encrypted: commands print it", ""
+
+
+def may_be_encrypted(name: str) -> bool:
+    """Return True if a setting that is not a secret, such as `dns.zoneId`, may be encrypted."""
+    return f"{name}.".startswith(_PRIVATE)
 
 
 def _misparsed_numbers(
@@ -221,8 +231,8 @@ def _misparsed_numbers(
 ) -> Iterator[Error]:
     """Yield errors for unquoted values that YAML parsing changes, such as 010, which becomes 8."""
     sections = ("environment", "services")
-    arrived = dict(_values({name: given.get(name) for name in sections}))
-    for place, spelling in _values({_short(key): value for key, value in spelled.items()}):
+    arrived = dict(leaves({name: given.get(name) for name in sections}))
+    for place, spelling in leaves({_short(key): value for key, value in spelled.items()}):
         number = arrived.get(place)
         is_text = place[0] == "environment" or {"environment", "args", "command"} & set(place[2:])
         is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
@@ -231,17 +241,17 @@ def _misparsed_numbers(
             yield place, "is parsed as a number, so the pods would get a different value", fix
 
 
-def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
+def leaves(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
     """Yield the path and value of each leaf in a nested config.
 
     A value that Pulumi has encrypted, `{"secure": "v1:…"}`, counts as one leaf.
     """
     if isinstance(given, list):
         for index, item in enumerate(given):
-            yield from _values(item, (*place, index))
+            yield from leaves(item, (*place, index))
     elif isinstance(given, dict) and "secure" not in given:
         for key, value in given.items():
-            yield from _values(value, (*place, key))
+            yield from leaves(value, (*place, key))
     else:
         yield place, given
 

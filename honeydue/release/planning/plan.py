@@ -10,6 +10,7 @@ from typing import Any
 from honeydue.config import changes, release_settings
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse, read_services
+from honeydue.config.loading.secrecy import Names
 from honeydue.config.models import services
 from honeydue.config.models.images import Digests
 from honeydue.config.models.services import Service, Services
@@ -36,6 +37,8 @@ class Plan:
     """The commits to deploy that are older than those of the intended release, or may be."""
     zone_effects: Sequence[str] = ()
     """Describes each zone setting that will also change for another stack's hosts."""
+    encrypted: Collection[Names] = ()
+    """The settings that the stack file encrypts, and whose values must not be printed."""
 
     @property
     def target(self) -> Revision | None:

@@ -122,15 +122,18 @@ def _find(history: History, wanted: str) -> Revision:
     )
 
 
-def plan(stack: str, history: History, operation: Restore, file: Config) -> Plan:
+def plan(
+    stack: str, history: History, operation: Restore, file: Config, written: Config | None = None
+) -> Plan:
     """Return the plan of a restore, with every image pinned to its digest. Raises OpsError.
 
-    `file` is the decrypted stack file. A repair and a rebuild take their infrastructure settings
-    from it, and a rollback ignores it.
+    `file` is the decrypted stack file, and `written` the encrypted one. A repair and a rebuild take
+    their infrastructure settings from it, and a rollback ignores it.
     """
     target = history.revision(operation.revision)
+    taken = {} if operation.is_rollback else release_settings.infrastructure_of(written or {})
     try:
-        settings = parse(stack, _config(stack, history, operation, file))
+        settings = parse(stack, _config(stack, history, operation, file), written=taken)
     except SettingsError as error:
         for problem in error.problems:
             is_of_a_release = release_settings.is_release_setting(problem.setting)

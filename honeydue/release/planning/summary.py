@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
@@ -13,8 +13,8 @@ from honeydue.config import changes
 from honeydue.config.changes import RELEASE
 from honeydue.config.loading import messages
 from honeydue.config.loading.parsing import parse
+from honeydue.config.loading.secrecy import Names, secrecy
 from honeydue.config.models import order, preset
-from honeydue.config.models.settings import Settings
 from honeydue.release.history.history import Revision
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import first_startup_migration, later_schema_changes
@@ -23,14 +23,6 @@ Line = tuple[str, str]
 """One line of the summary of planned changes: a label, such as `backup`, and its text."""
 
 _LONGEST_VALUE: Final = 60  # characters
-_SECRET_SETTINGS: Final = (
-    "docker:registryAuth",  # a list, which changes as a whole
-    *(
-        ".".join(map(str, place))
-        for place, field in messages.fields(Settings).items()
-        if messages.is_secret(field)
-    ),
-)
 
 
 class Label(StrEnum):
@@ -54,7 +46,7 @@ def summarize(plan: Plan) -> list[Line]:
     elif not plan.deploys:
         lines.append((Label.RELEASE, "unchanged"))
     lines += [
-        *describe_changes(plan.changes),
+        *describe_changes(plan.changes, plan.encrypted),
         *_steps(plan),
         *_verification(plan),
         *_database(plan),
@@ -77,16 +69,18 @@ def render(lines: list[Line]) -> str:
     return "\n".join(f"{label:<11}{text}" for label, text in lines)
 
 
-def describe_changes(changed: dict[str, tuple[Any, Any]]) -> Iterator[Line]:
+def describe_changes(
+    changed: dict[str, tuple[Any, Any]], encrypted: Collection[Names]
+) -> Iterator[Line]:
     """Yield a summary line per changed setting. `changed` maps config paths to (old, new)."""
-    if commits := changed.get(RELEASE):
-        yield "commit", " → ".join(str(commit or "none")[:12] for commit in commits)
-    for path, (old, new) in changed.items():
-        name = changes.short_name(path)
-        # A section with secrets changes as a whole when it is turned on or off.
-        if name.startswith(_SECRET_SETTINGS) or path in (changes.ALERTS, changes.BACKUPS):
-            yield "secret", f"{name} {_verb(old, new)}"
-        elif path != RELEASE:
+    for path in sorted(changed, key=lambda path: path != RELEASE):
+        name, (old, new) = changes.short_name(path), changed[path]
+        kind = secrecy(path, (old, new), encrypted)
+        if kind != "plain":
+            yield "secret" if kind == "secret" else "setting", f"{name} {_verb(old, new)}"
+        elif path == RELEASE:
+            yield "commit", " → ".join(str(commit or "none")[:12] for commit in (old, new))
+        else:
             yield "setting", f"{name}{_transition(old, new)}"
 
 

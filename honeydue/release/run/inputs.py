@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pulumi
-import yaml
 
 from honeydue import suggest
 from honeydue.clients.pulumi import state
@@ -19,8 +18,9 @@ from honeydue.cloudflare.zone_plan import plan_zone, zone_settings
 from honeydue.config import changes, overrides, stacks
 from honeydue.config.changes import Config
 from honeydue.config.commits import is_among, is_same
-from honeydue.config.loading import checks, parsing
+from honeydue.config.loading import checks, parsing, stack_file
 from honeydue.config.loading.messages import SettingsError, explain, fields
+from honeydue.config.loading.secrecy import Names, encrypted_settings
 from honeydue.config.models.base import INHERITED
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation, Restore, with_skips
@@ -56,6 +56,7 @@ class Inputs:
     settings: Settings
     history: History
     previous: State
+    encrypted: Collection[Names] = ()
     only_outputs: bool = False
 
     @staticmethod
@@ -64,21 +65,24 @@ class Inputs:
         operation: Operation,
         previous: State,
         file: Config,
+        *,
+        written: Config,
         validate_file: Callable[[], Settings],
     ) -> Inputs:
         """Choose the settings to apply. Raises OpsError if no run can start from this state.
 
-        `file` is the decrypted stack file. Only a deploy needs all of it to be valid.
+        `file` is the decrypted stack file, and `written` the encrypted one. Only a deploy needs all
+        of it to be valid.
         """
         history = store.read_history(previous.resources)
         infrastructure = history.infrastructure if operation.is_rollback else file
         refuse_a_rename(previous.resources, stack, infrastructure)
         refuse_a_taint(previous.resources)
         if isinstance(operation, Restore):
-            settings = restore.plan(stack, history, operation, file).settings
+            settings = restore.plan(stack, history, operation, file, written).settings
         else:
             settings = validate_file()
-        return Inputs(operation, settings, history, previous)
+        return Inputs(operation, settings, history, previous, encrypted_settings(written))
 
 
 def read_inputs(request: Request) -> Inputs:
@@ -88,7 +92,10 @@ def read_inputs(request: Request) -> Inputs:
     overrides.refuse_for_a_real_stack(stack)
     operation = request.operation or with_skips(Deploy())
     previous = request.state or state.read()
-    inputs = Inputs.of(stack, operation, previous, parsing.decoded(all_config()), load_settings)
+    file, written = parsing.decoded(all_config()), stack_file.written(_file_of(stack))
+    inputs = Inputs.of(
+        stack, operation, previous, file, written=written, validate_file=load_settings
+    )
     return replace(inputs, only_outputs=request.only_outputs)
 
 
@@ -99,7 +106,12 @@ def make_plan(inputs: Inputs, inspection: Inspection, project: Path) -> Plan:
     """
     history = inspection.applied_to(inputs.history)
     plan = Plan(
-        history, inputs.settings, inputs.operation, inspection.drifts, origin=Origin.of(project)
+        history,
+        inputs.settings,
+        inputs.operation,
+        inspection.drifts,
+        origin=Origin.of(project),
+        encrypted=inputs.encrypted,
     )
     if not inputs.only_outputs:
         refuse_to_undo_a_switch(plan)
@@ -167,20 +179,16 @@ def _name_the_stack_in_advice(stack: str) -> None:
         os.environ.setdefault(suggest.STACK, suggest.full_name(stack))
 
 
+def _file_of(stack: str) -> Path:
+    return Path(f"Pulumi.{stack}.yaml")
+
+
 def load_settings() -> Settings:
     """Load and validate the current stack's settings, and log warnings. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
-    # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
-    everything = all_config()
-    # Pulumi marks a whole section as secret if any value is. Only the file shows which ones are.
-    file = Path(f"Pulumi.{stack}.yaml")
-    source = file.read_bytes() if file.exists() else b"{}"
-    written = yaml.safe_load(source).get("config")
-    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as a string
     try:
-        settings = parsing.parse(
-            stack, everything, written=written, spelled=spelled, is_deploy=True
-        )
+        # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
+        settings = stack_file.validate(stack, all_config(), _file_of(stack))
     except SettingsError as error:
         problem = str(error)
     else:
