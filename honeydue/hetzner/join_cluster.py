@@ -329,7 +329,7 @@ def _wait(
 
 def _how_to_retry(api: Cluster, names: Sequence[str], plan: ServerPlan) -> str:
     if plan.is_cluster_discarded:
-        return advice_after_timeout(suggest.ops("rebuild"))
+        return advice_after_timeout(suggest.ops("rebuild", allow_danger=True))
     if not plan.joined:  # `ops nodes` needs a cluster that has been up.
         return advice_after_timeout(suggest.ops("rebuild --new-keys"))
     try:

@@ -82,7 +82,8 @@ def require_usable_cluster(cluster: ClusterSettings, plan: ServerPlan) -> None:
     It is required if most control plane nodes are gone, or if an earlier rebuild is unfinished.
     """
     if plan.is_cluster_discarded and not plan.replaces_lost:
-        raise NodeError("a rebuild of the cluster is unfinished", suggest.ops("rebuild"))
+        resume = suggest.ops("rebuild", allow_danger=True)
+        raise NodeError("a rebuild of the cluster is unfinished", resume)
     lost = plan.skipped
     if 2 * sum(node.name in lost for node in cluster.managers) > len(cluster.managers):
         raise NodeError(

@@ -94,6 +94,7 @@ class Observed:
             cluster_responds=not survey.cluster_error,
             hetzner_responds=not survey.hetzner_error,
             lost_images=lost,
+            is_cluster_discarded=survey.losses.discarded,
         )
 
     def request(self, operation: Operation) -> Request:

@@ -14,7 +14,7 @@ from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner import stock
 from honeydue.hetzner.stock import Placement
 from honeydue.k3s.releases import K3s, check_new_cluster
-from honeydue.release.planning.advice import NEXT_LINE
+from honeydue.release.planning.advice import NEXT_LINE, Step
 from honeydue.release.planning.dangers import Danger, DangerKind, dangers
 from ops.cluster.maintenance import unfinished_error
 from ops.rebuild import capacity
@@ -179,8 +179,25 @@ def _dangers(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
     for name in scope.to_delete:
         text = f"the server {name} will be deleted, because it is not in honeydue:cluster.nodes"
         found.append(Danger(DangerKind.DELETED_RESOURCE, text))
+    # A drill reports the other dangers as obstacles. This one is the purpose of --new-keys.
+    needs_consent = bool(found) or not options.dry_run
+    if facts.is_serving and scope.to_reinstall:
+        found.insert(0, _erasing(facts, scope))
     for danger in found:
         fix = ""
         if danger is found[-1] and not options.allow_danger:
-            fix = ways_to_proceed(facts.situation, scope.release, found, options.command())
-        yield Check(Subject.DANGER, OpsError(danger.text, fix), blocks=not options.allow_danger)
+            command = options.command(dry_run=options.dry_run and needs_consent)
+            fix = ways_to_proceed(facts.situation, scope.release, found, command)
+        blocks = needs_consent and not options.allow_danger
+        yield Check(Subject.DANGER, OpsError(danger.text, fix), blocks=blocks)
+
+
+def _erasing(facts: Facts, scope: Scope) -> Danger:
+    text = f"this cluster is serving users, and {', '.join(scope.to_reinstall)} will be erased"
+    if facts.has_cluster_in_state:
+        return Danger(DangerKind.ERASED_CLUSTER, text)
+    check = Step(
+        "the state has no cluster, so first check that this is the right backend",
+        suggest.pulumi("whoami --verbose"),
+    )
+    return Danger(DangerKind.ERASED_CLUSTER, text, check)

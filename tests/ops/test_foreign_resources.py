@@ -43,7 +43,7 @@ def test_a_rebuild_keeps_those_in_the_state(prod: FakeProduction) -> None:
     prod.pulumi.resources += THEIRS
     prod.pulumi.declared = THEIRS
 
-    assert prod.ops("rebuild --new-keys --yes --stack prod") == 0
+    assert prod.ops("rebuild --new-keys --yes --stack prod --allow-danger") == 0
 
     assert {entry["urn"] for entry in THEIRS} <= {entry["urn"] for entry in prod.pulumi.resources}
 
@@ -52,12 +52,12 @@ def test_a_rebuild_that_would_have_to_adopt_one_stops_no_server(prod: FakeProduc
     prod.pulumi.resources = []
     prod.pulumi.declared = [MAIL]
 
-    assert prod.ops("rebuild --yes --stack prod") == 1
+    assert prod.ops("rebuild --yes --stack prod --allow-danger") == 1
 
     assert "DnsRecord mail" in prod.output
     assert (prod.events, prod.pulumi.updates) == ([], [])
     prod.pulumi.declared = []
-    assert prod.ops("rebuild --yes --stack prod") == 0
+    assert prod.ops("rebuild --yes --stack prod --allow-danger") == 0
 
 
 def test_a_rollback_lists_them_before_it_asks(prod: FakeProduction) -> None:

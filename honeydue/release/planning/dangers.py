@@ -47,6 +47,7 @@ class DangerKind(Enum):
     BACKUP_PASSWORD = auto()
     DELETED_RESOURCE = auto()
     SECOND_CLUSTER = auto()
+    ERASED_CLUSTER = auto()
     SHARED_ZONE = auto()
     SMALLER_REDIS = auto()
 

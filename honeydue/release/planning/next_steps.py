@@ -65,6 +65,8 @@ class Situation:
     """True if another command holds the lock."""
     cluster_responds: bool = True
     hetzner_responds: bool = True
+    is_cluster_discarded: bool = False
+    """True if an unfinished rebuild has begun to recreate the whole cluster."""
     lost_images: Collection[str] = ()
     """The digests that the registry no longer has, among those that a rollback may need."""
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
@@ -197,7 +199,10 @@ def _replaces_pods(history: History, revisions: Sequence[Revision], name: str) -
 
 def _advice_for(situation: Situation, finding: Finding) -> Advice:
     if finding.kind is Kind.SERVER:
-        return _rebuild(situation)
+        advice = _rebuild(situation)
+        if situation.is_cluster_discarded:
+            return replace(advice, steps=list(map(_with_consent_to_erase, advice.steps)))
+        return advice
     if finding.kind in (Kind.ACCESS, Kind.STATE, Kind.NODE):
         return Advice([Step(f"for {finding.about}", finding.fix)])
     if situation.is_busy:
@@ -270,6 +275,14 @@ def _rebuild(situation: Situation) -> Advice:
         return Advice(steps or [Step("correct the stack file, then", command)], is_decision=True)
     purpose = "to resume the rebuild" if interrupted else "to replace the lost servers"
     return _restore(situation, intended, purpose, command)
+
+
+def _with_consent_to_erase(step: Step) -> Step:
+    """A rebuild that has begun to erase the cluster resumes even if some node serves users."""
+    if "ops rebuild" not in step.command:
+        return step
+    command = f"{step.command.removesuffix(' --allow-danger')} --allow-danger"
+    return Step(step.purpose, command, (*step.dangers, "every node will be erased"))
 
 
 def _service(situation: Situation, finding: Finding) -> Advice:

@@ -138,7 +138,7 @@ def test_the_lock_of_a_process_that_runs_on_this_machine_is_not_offered_for_brea
 
 def test_the_same_process_id_on_another_machine_is_another_command(prod: FakeProduction) -> None:
     prod.hold_lock(process=os.getpid())
-    prod.refuses("rebuild --new-keys --yes --stack prod", LOCKED)
+    prod.refuses("rebuild --new-keys --yes --stack prod --allow-danger", LOCKED)
 
 
 @pytest.mark.parametrize("answer", ["y", "n"])

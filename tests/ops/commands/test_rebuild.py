@@ -6,14 +6,17 @@ also checks that strangers' servers and records are unchanged; see `FakeProducti
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from itertools import cycle
+from unittest import mock
 
 import httpx2
 import pytest
 
 from honeydue.clients.kubernetes.client import Response
 from honeydue.config.operation import Deploy, Restore
+from honeydue.errors import OpsError
 from honeydue.hetzner import outage
 from rehearsal.clouds.k3s import RELEASES
 from tests.support.fake_cluster import NO_RESPONSE
@@ -32,10 +35,11 @@ from tests.support.fake_production import (
     deployed,
 )
 from tests.support.fake_pulumi import resource
-from tests.support.releases import FIRST
+from tests.support.fake_workloads import add_database
 from tests.support.vendor_faults import Fault, inject
 
 UNATTENDED = "rebuild --yes --stack prod"
+ERASING = f"{UNATTENDED} --allow-danger"
 ALL_STOPPED = [("stop", name) for name in NODES]
 KEYS = {"ca-key", "join-token"}
 
@@ -55,7 +59,7 @@ def reinstalls(prod: FakeProduction) -> bool:
 
 
 def refuses_to_reinstall(prod: FakeProduction, cause: str, options: str = "") -> None:
-    prod.refuses(f"{UNATTENDED} --new-keys {options}", cause)
+    prod.refuses(f"{ERASING} --new-keys {options}", cause)
 
 
 # Which servers are erased
@@ -108,7 +112,7 @@ def test_a_lost_quorum_recreates_the_cluster_with_its_keys(prod: FakeProduction)
         outage.is_rebuild_unfinished(prod.pulumi.resources) and not prod.stack.outputs()
     )
 
-    assert prod.ops("rebuild", typed=["prod"]) == 0
+    assert prod.ops("rebuild --allow-danger", typed=["prod"]) == 0
 
     assert reinstalls(prod)
     assert prod.server("honeydue-3")["power"] == "off"
@@ -119,7 +123,7 @@ def test_a_lost_quorum_recreates_the_cluster_with_its_keys(prod: FakeProduction)
 def test_new_keys_reinstall_every_server_and_keep_the_history(prod: FakeProduction) -> None:
     prod.hold_lock()  # A thief could hold it, and take it again at once.
 
-    assert prod.ops(f"{UNATTENDED} --new-keys --break-lock") == 0
+    assert prod.ops(f"{ERASING} --new-keys --break-lock") == 0
 
     assert reinstalls(prod)
     assert sorted(prod.events) == ALL_STOPPED
@@ -135,7 +139,7 @@ def test_with_new_keys_the_survivors_serve_until_the_orders_are_delivered(
     prod.clouds.add_server("honeydue-4", LABELS | {"role": "agent"})  # It is not in the settings.
     prod.power_off("honeydue-3")  # It has the old cluster's data, and must stay off.
 
-    assert prod.ops(f"{UNATTENDED} --new-keys") == 0
+    assert prod.ops(f"{ERASING} --new-keys") == 0
 
     assert prod.events == [("stop", "honeydue-4")]
 
@@ -146,13 +150,15 @@ def test_a_lost_state_adopts_and_reinstalls_only_this_stacks_servers(prod: FakeP
     ]
     prod.pulumi.declared = [entry | {"outputs": {}} for entry in prod.pulumi.declared]
     prod.pulumi.resources = []
-    prod.refuses("rebuild --yes", "pass --yes and --stack")
+    prod.refuses("rebuild --yes --allow-danger", "pass --yes and --stack")
 
-    assert prod.ops(UNATTENDED) == 0
+    assert prod.ops(ERASING) == 0
 
     assert reinstalls(prod)
     assert sorted(prod.events) == ALL_STOPPED
-    assert prod.pulumi.updates[0].operation == Deploy(action="rebuild", command=f"ops {UNATTENDED}")
+    assert prod.pulumi.updates[0].operation == Deploy(
+        action="rebuild", command="ops rebuild --yes --allow-danger --stack prod"
+    )
     assert prod.setting("honeydue:images") == deployed("aaaaaaa").releases[1].digests
 
 
@@ -183,7 +189,7 @@ def test_no_disk_is_erased_unless_the_operator_names_the_stack(
     prod.lose("honeydue-1", "honeydue-2")
     before = prod.snapshot()
 
-    code = prod.ops(f"rebuild {options}", typed=typed)
+    code = prod.ops(f"rebuild --allow-danger {options}", typed=typed)
 
     assert prod.snapshot() == before
     assert code == (0 if "--dry-run" in options else 1)
@@ -311,9 +317,7 @@ def test_a_server_that_left_the_stack_file_is_not_deleted_unasked(prod: FakeProd
 def test_a_serving_production_without_a_state_is_not_erased_while_its_bucket_is_down(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    backups = FIRST["honeydue:database"]["backups"]
-    login = {"host": "db.vendor.net", "user": "app", "name": "app", "password": "a-password"}
-    prod.edit({"honeydue:database": login | {"backups": backups}})
+    add_database(prod)
     prod.pulumi.resources = []
 
     prod.refuses(UNATTENDED, "bucket is unreachable")
@@ -614,3 +618,27 @@ def test_a_manual_change_that_the_firewall_has_hidden_is_not_reverted_unasked(
 
     assert "192.0.2.9/32" in prod.setting("honeydue:operator.apiCidrs"), "the preflight has passed"
     assert not prod.pulumi.updates
+
+
+def test_erasing_a_serving_cluster_needs_consent_and_a_dry_run_does_not(
+    prod: FakeProduction,
+) -> None:
+    prod.refuses(f"{UNATTENDED} --new-keys", "this cluster is serving users")
+    assert "backend:" not in prod.output
+    assert prod.changes_nothing("rebuild --new-keys --dry-run") == 0
+    assert "anyway: ops rebuild --new-keys --allow-danger" in prod.output
+
+    prod.pulumi.resources.clear()
+    prod.refuses(UNATTENDED, "this cluster is serving users")
+    assert re.search("(?s)right backend: .*whoami.*--allow-danger", prod.output)
+
+
+def test_the_advice_to_resume_an_erasure_keeps_the_consent(prod: FakeProduction) -> None:
+    recover, prod.pulumi.during_update = (
+        prod.pulumi.during_update,
+        mock.Mock(side_effect=OpsError("lost")),
+    )
+    assert prod.ops(f"{ERASING} --new-keys") == 4
+    prod.pulumi.during_update = recover
+    command = re.findall("ops (rebuild.*)", prod.findings()[0]["fix"])[0]
+    assert prod.ops(command, typed=["prod"]) == 0
