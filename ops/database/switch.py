@@ -1,4 +1,4 @@
-"""`ops database switch`: puts production on another database, so that no two pods disagree on it.
+"""`ops database switch`: puts production on restored data, so that no two pods disagree on it.
 
 Rerunning the command resumes it. Only Redis is not emptied twice.
 """
@@ -93,12 +93,7 @@ def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:
     draft.settings.write({IMAGES: history.known_digests(settings) or None})
     code_of = revision.number if revision else None
     operation = Deploy(action="switch", code_of=code_of, no_backup=True, command=wanted.command)
-    plan = observed.plan(draft, with_skips(operation))
-    in_use = {run.database for run in (history.deployed, *history.unfinished_deploys)}
-    if in_use == {plan.release.database} and not history.unfinished_switch:
-        what = f"nothing was changed: {plan.release.database} is already in use"
-        raise OpsError(what, f"to restore a backup, choose one: {suggest.ops('database')}")
-    return plan
+    return observed.plan(draft, with_skips(operation))
 
 
 def _progress(plan: Plan, wanted: Switch) -> Progress:
@@ -215,7 +210,7 @@ def _remind(stack: Stack) -> None:
 def _back_up(stack: Stack, plan: Plan, clock: Clock) -> None:
     if not plan.settings.database.backups:
         return
-    say("\nBacking up the new database.")
+    say(f"\nBacking up {plan.release.database}.")
     try:
         backup = database_runs.back_up(
             stack.connect(), plan.settings, "after a switch", clock.say_once

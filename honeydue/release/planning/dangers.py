@@ -40,6 +40,7 @@ class DangerKind(Enum):
     RESUMED_SERVICE = auto()
     EARLIER_SECRET = auto()
     OTHER_DATABASE = auto()
+    SAME_DATABASE = auto()
     SPLIT_DATABASE = auto()
     LOST_PROTECTION = auto()
     REMOVED_HOST = auto()
@@ -66,7 +67,8 @@ def dangers(plan: Plan) -> list[Danger]:
     found = list(_shared_zone(plan))
     if not history.deployed_release:
         return found
-    found += [*_unfinished_switch(plan), *_stale_state(plan), *_stale_file(plan)]
+    found += [*_unfinished_switch(plan), *_switch_in_place(plan)]
+    found += [*_stale_state(plan), *_stale_file(plan)]
     found += [*_unwanted_commits(plan), *_newer_code(plan), *_manual_changes(plan)]
     found += _applied_without_a_rollout(plan)
     # A `--code-only` rollback keeps the newest live settings by definition.
@@ -107,6 +109,23 @@ def _unfinished_switch(plan: Plan) -> Iterator[Danger]:
             f"will start on {plan.release.database}",
             Step("if the cluster still works, finish the switch first", progress.switch.command),
         )
+
+
+def _switch_in_place(plan: Plan) -> Iterator[Danger]:
+    if not plan.is_switch_in_place or plan.history.unfinished_switch:
+        return
+    text = f"{plan.release.database} is already in use"
+    switches = [
+        run for run in plan.history.revisions if run.action == "switch" and run.has_succeeded
+    ]
+    last = switches[-1] if switches else None
+    if last and (last.database, last.images) == (plan.release.database, plan.release.images):
+        text += f", and this same switch has already finished as revision {last.number}"
+    yield Danger(
+        DangerKind.SAME_DATABASE,
+        f"{text}. A switch restores no data, so it helps only if your vendor has just done that",
+        Step("to restore one of your own backups, choose it first", suggest.ops("database")),
+    )
 
 
 def _failed_updates(plan: Plan) -> Iterator[Danger]:

@@ -56,6 +56,13 @@ class Plan:
         return self.operation.action == "switch"
 
     @property
+    def is_switch_in_place(self) -> bool:
+        """True if this is a switch to the database in use, whose data may have been restored."""
+        history = self.history
+        used = (history.deployed, history.unfinished_switch, *history.unfinished_deploys)
+        return self.is_switch and {run.database for run in used if run} == {self.release.database}
+
+    @property
     def undoes_a_switch(self) -> bool:
         """True if this run would abandon a switch, or return to a database that one has left.
 
@@ -191,12 +198,14 @@ class Plan:
         """
         if self.operation.no_migration:
             return []
+        jobs = services.pre_deploy_jobs(self.settings.services)
+        if self.is_switch_in_place:  # The data may be older than every migration that has run.
+            return list(jobs)
         history, deployed_jobs = self.history, services.pre_deploy_jobs(self.deployed_services)
         releases = [
             release for release in (history.deployed_release, history.intended_release) if release
         ]
         done = [_migration(release, job) for release in releases for job in deployed_jobs]
-        jobs = services.pre_deploy_jobs(self.settings.services)
         return [job for job in jobs if _migration(self.release, job) not in done]
 
     @property
