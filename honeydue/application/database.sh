@@ -2,7 +2,7 @@
 # The steps of the database backup jobs. Each step runs in its own container, in $HOME:
 #
 #   dump      dumps PostgreSQL to the file `database`, or writes `empty` if it has no tables
-#   store     uploads `database` to the bucket, tagged with $PURPOSE, and prunes old backups
+#   store     uploads `database` to the bucket, tagged with $PURPOSE and $DATABASE, and prunes old backups
 #   fetch     downloads `database`, and `rows`: the row counts from the last restore test
 #   test      restores `database` into a temporary PostgreSQL, and compares its row counts with `rows`
 #   record    checks the restic repository, and uploads the new `rows`
@@ -188,6 +188,7 @@ case $1 in
       case ${PURPOSE-} in before*) exit 0 ;; *) exit 1 ;; esac
     fi
     query --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
+    printf %s "${DATABASE:-$PGHOST:${PGPORT:-5432}/$PGDATABASE}" > source
     # The dump is uncompressed, so that restic can deduplicate it.
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
       --file=database &
@@ -212,7 +213,7 @@ case $1 in
     restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
     restic backup --quiet --json --stdin --stdin-filename=database --tag="$(cat size)" \
-      --tag="purpose=${PURPOSE:-nightly}" < database > summary
+      --tag="purpose=${PURPOSE:-nightly}" --tag="database=$(cat source)" < database > summary
     # --keep-daily keeps only each day's last backup, which may have been taken after a mistake.
     restic forget --quiet --group-by=paths --prune \
       --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12

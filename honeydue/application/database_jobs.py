@@ -133,6 +133,7 @@ def libpq_variables(settings: Settings) -> dict[str, str]:
         "PGHOST": database["host"],
         "PGPORT": database["port"],
         "PGDATABASE": database["name"],
+        "DATABASE": settings.database_address,  # as the application and the history know it
         "PGUSER": database["user"],
         "PGPASSWORD": database["password"],
         "PGSSLMODE": database["sslMode"],

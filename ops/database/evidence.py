@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+import shlex
+from datetime import datetime, timedelta
 from textwrap import indent
 from typing import Final, NamedTuple
 
+from honeydue import suggest
 from honeydue.release.history.history import History, Revision
 from honeydue.release.history.switch import Switch
 from ops.terminal import say, table
@@ -33,10 +35,10 @@ def choices(history: History, backup: ResticSnapshot) -> list[Choice]:
     finished = [run for run in earlier if run.has_succeeded and (own or _had_ended(run, backup))]
     if not finished:
         return [Choice(run, has_run=False) for run in _distinct(earlier or history.restorable[:1])]
-    last = finished[-1]
+    last = ([run for run in finished if run.database == backup.database] or finished)[-1]
     # A deploy backs up the database that it will use, and gives its address to the nightly backup.
     later = [run for run in _before(history, backup) if run.number > last.number]
-    databases = {run.database for run in own or [last, *later]}
+    databases = {backup.database or run.database for run in own or [last, *later]}
     there = [run for run in earlier if run.database in databases]
     since = min((run.number for run in there if run.code == last.code), default=0)
     # A rollback does not undo a migration, so every release since this code's first one counts.
@@ -68,7 +70,9 @@ def show_how_to_switch(history: History, backup: ResticSnapshot, switch: Switch)
     """Print the revisions around the backup, and the command `switch` with each choice of code."""
     found = choices(history, backup)
     say("\n" + indent(_timeline(history, backup, found), "  "))
-    say("\nNothing uses the restored database yet.")
+    restored = shlex.quote(f"{switch.host}/{switch.name}".removeprefix("/"))
+    say("\nNothing uses the restored database yet. To look at its rows:")
+    say(f"  {suggest.ops('database psql', database=restored)}")
     if switch.direct_host:
         say("If the new server has a connection pooler, pass its address as --host.")
     is_certain = len(found) == 1 and found[0].has_run
@@ -93,7 +97,8 @@ def _timeline(history: History, backup: ResticSnapshot, found: list[Choice]) -> 
     after = [run for run in history.revisions if run.release and run not in before]
     shown = [*before[-_AROUND:], *(choice.revision for choice in found)]
     rows = [_row(run) for run in before if run in shown]
-    rows.append(("", f"{backup.at.astimezone(UTC):%Y-%m-%d %H:%M}", "this backup", "", "", "", ""))
+    taken = f"{backup.at:%Y-%m-%d %H:%M}"
+    rows.append(("", taken, "this backup", "", "", "", backup.database or "unknown"))
     rows += map(_row, after[:_AROUND])
     head = ("Revision", "Started (UTC)", "Action", "Status", "Commit", "preDeploy", "Database")
     return table(head, rows)

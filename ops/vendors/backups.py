@@ -31,7 +31,7 @@ TIMEOUT_SECONDS: Final = 20  # for restic to list the snapshots
 # The restic snapshot paths of backups and of restore tests (database.sh).
 BACKUP: Final = "/database"
 TEST: Final = "/rows"
-_PURPOSE: Final = "purpose="
+_NAMED_TAGS: Final = ("purpose=", "database=")
 # The maximum ages of the last backup and restore test. Both run out at noon UTC, not at night.
 BACKUP_LIMIT: Final = timedelta(hours=34)
 TEST_LIMIT: Final = timedelta(hours=200)
@@ -50,6 +50,8 @@ class ResticSnapshot:
     note: str
     purpose: str
     """Why the backup was taken: "nightly", "manual", or "before 237c6b8"."""
+    database: str = ""
+    """What was backed up, as in `Release.database`. It is unknown before version 3.5."""
 
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
@@ -86,12 +88,13 @@ def _list_snapshots(credentials: Mapping[str, str]) -> list[Any]:
 
 def _snapshot(entry: Mapping[str, Any]) -> ResticSnapshot:
     tags = [sanitize(tag) for tag in entry.get("tags") or ()]
-    purposes = (tag.removeprefix(_PURPOSE) for tag in tags if tag.startswith(_PURPOSE))
+    named = dict(tag.split("=", 1) for tag in tags if tag.startswith(_NAMED_TAGS))
     return ResticSnapshot(
         id=entry["short_id"],
-        at=datetime.fromisoformat(entry["time"]),
-        note=", ".join(tag for tag in tags if not tag.startswith(_PURPOSE)),
-        purpose=next(purposes, "unknown"),
+        at=datetime.fromisoformat(entry["time"]).astimezone(UTC),
+        note=", ".join(tag for tag in tags if not tag.startswith(_NAMED_TAGS)),
+        purpose=named.get("purpose", "unknown"),
+        database=named.get("database", ""),
     )
 
 

@@ -269,6 +269,7 @@ def test_the_stolen_laptop_page_leaves_nothing_of_the_thiefs_although_its_rebuil
         *SET, "--secret", "honeydue:secrets.POSTGRES_PASSWORD", typed="a-rotated-password"
     )
     _, _, *options = follow("stolen-laptop.md", "ops rebuild").split("\n")[0].split()
+    options.append("--allow-danger")  # The page leaves that to the operator.
     for step in sampling.cases(REBUILD_STEPS, 1):
         operator.kill_at(step, *REBUILD, *options)
     output_of(operator, *REBUILD, *options)
@@ -311,6 +312,7 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     assert_fully_serving(operator, user)
     restore = ("database", "restore", "latest", "restored", "--server", "pg2.honeydue.test")
     advice = output_of(operator, *OPS, *restore, "--yes")
+    assert "of db.honeydue.test:5432/honeydue (manual)" in advice
     assert server.query("SELECT count(*) FROM people", database="restored") == "1000"
     assert server.query("SELECT to_regclass('people')") == "", "the live database is unchanged"
 

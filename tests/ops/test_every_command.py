@@ -219,7 +219,9 @@ EXAMPLES: Final = {
     "run": Example("api -- fix all", runs_in_the_apis_image),
     "database list": Example("", lists_the_backups),
     "database psql": Example("-- --list", runs_psql),
-    "database backup": Example("", runs_the_job("backup", PURPOSE="manual")),
+    "database backup": Example(
+        "", runs_the_job("backup", PURPOSE="manual", DATABASE="db.vendor.net:5432/app")
+    ),
     "database verify": Example("", runs_the_job("verify")),
     "database restore": Example(
         "latest copy",
@@ -248,7 +250,13 @@ OWN_OPTIONS: Final = {
     },
     "commands/test_database.py": {"database restore": "--server --force"},
     "database/test_switch.py": {
-        "database switch": "--host --direct-host --keep-redis --allow-danger"
+        "database switch": "--host --direct-host --keep-redis --allow-danger",
+        "database psql": "--database",
+        "database backup": "--database",
+    },
+    "cluster/test_node_steps.py": {
+        "nodes replace": "--allow-danger",
+        "nodes upgrade": "--allow-danger",
     },
     "commands/test_repair.py": {"repair": "--allow-danger"},
     "commands/test_rebuild.py": {

@@ -165,13 +165,13 @@ class Jobs:
             {
                 "short_id": id_,
                 "paths": [path],
-                "tags": ["12 GB"],
-                "time": f"2026-12-0{day}T03:00:00Z",
+                "tags": ["12 GB", *tags],
+                "time": f"2026-12-0{day}T05:00:00+02:00",
             }
-            for day, id_, path in (
-                (1, "old", "/database"),
-                (2, "new", "/database"),
-                (3, "t", "/rows"),
+            for day, id_, path, tags in (
+                (1, "old", "/database", []),
+                (2, "new", "/database", ["purpose=manual", "database=db.vendor.net:5432/other"]),
+                (3, "t", "/rows", []),
             )
         ]
         own = "s3:https://s3.vendor.net/honeydue/honeydue-prod"

@@ -166,6 +166,12 @@ class Settings(Section):
         return {part: values[name] for part, (_, name) in preset.DATABASE.items() if name in values}
 
     @property
+    def database_address(self) -> str:
+        """The database as `host:port/name`, or "" if none is configured."""
+        is_declared = self.connection.keys() >= {"host", "name"}
+        return "{host}:{port}/{name}".format_map(self.connection) if is_declared else ""
+
+    @property
     def direct_connection(self) -> Connection:
         """The database connection parameters, bypassing the pooler if `directHost` is set."""
         host, _, port = (self.database.direct_host or "").partition(":")

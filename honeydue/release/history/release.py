@@ -14,7 +14,6 @@ from honeydue.config import changes, release_settings
 from honeydue.config.commits import is_same
 from honeydue.config.hashing import content_hash
 from honeydue.config.models import middlewares, services
-from honeydue.config.models.database import Connection
 from honeydue.config.models.images import Digests
 from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import REDIS, Service
@@ -96,7 +95,7 @@ class Release(Stored):
             pods=pods,
             routes=_routes(settings),
             admin_emails=list(settings.dns.admin_emails),
-            database=_database(settings.connection),
+            database=settings.database_address,
             egress={name: settings.egress_of(service) for name, service in declared.items()},
         )
 
@@ -206,8 +205,3 @@ def longest_prefix(address: str, routes: dict[str, Any]) -> str:
     return max(
         (route for route in routes if services.is_under(address, route)), key=len, default=""
     )
-
-
-def _database(connection: Connection) -> str:
-    is_declared = connection.keys() >= {"host", "name"}
-    return "{host}:{port}/{name}".format_map(connection) if is_declared else ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache
 from tests.support.fake_production import DECLINED, FakeProduction
+from tests.support.fake_program import FakeProgram
 from tests.support.fake_workloads import BACKUPS, Jobs
 
 
@@ -126,6 +128,21 @@ def test_a_restore_writes_the_chosen_backup_to_a_new_database_that_nothing_uses(
         {"SNAPSHOT": "old", "INTO": "other", "SERVER": "pg2.vendor.net:5432", "FORCE": "yes"},
     ]
     assert prod.file.read_text() == file
+
+
+def test_backups_name_their_database_in_utc(prod: FakeProduction) -> None:
+    Jobs(prod)
+    FakeProgram(prod).up({})
+    assert prod.ops("database") == 0
+    assert re.search(
+        "new +2026-12-02 03:00 .* 12 GB +manual +db.vendor.net:5432/other", prod.output
+    )
+    assert re.search("old +2026-12-01 03:00 .* unknown +unknown", prod.output)
+    assert prod.ops("database restore latest copy --yes") == 0
+    assert "latest is a backup of another database than db.vendor.net:5432/app" in prod.output
+    assert "ops database psql --database copy" in prod.output
+    assert prod.ops("database restore old copy --yes") == 0
+    assert "another database" not in prod.output
 
 
 def test_nothing_is_restored_without_consent_or_from_an_unknown_backup(

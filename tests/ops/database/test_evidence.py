@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -59,6 +60,12 @@ def test_the_code_is_certain_only_if_no_other_release_had_started_on_that_databa
 
     assert offered(switched(), "3:30") == {3: True}
     assert offered(after({}, BAD, RESTORED), "3:05", "backup3") == {2: False}
+
+
+def test_a_backup_that_names_an_abandoned_database_gets_the_code_that_ran_there() -> None:
+    history = timed(switched())
+    of_the_old = replace(backup("3:30"), database=history.revision(2).database)
+    assert [(run.number, has_run) for run, has_run in choices(history, of_the_old)] == [(2, True)]
 
 
 def test_abandoned_code_is_never_offered(capsys: pytest.CaptureFixture[str]) -> None:

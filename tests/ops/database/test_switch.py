@@ -28,7 +28,9 @@ def damaged(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Damaged:
     return Damaged(prod)
 
 
-def kill_at(prod: FakeProduction, damaged: Damaged, event: str, count: int = 1) -> None:
+def kill_at(
+    prod: FakeProduction, damaged: Damaged, event: str, count: int = 1, command: str = SWITCH
+) -> None:
     def kill(_: str) -> None:
         if damaged.events.count(event) == count:
             damaged.on_event = lambda _: None
@@ -36,7 +38,7 @@ def kill_at(prod: FakeProduction, damaged: Damaged, event: str, count: int = 1) 
 
     damaged.on_event = kill
     with pytest.raises(Killed):
-        prod.ops(SWITCH)
+        prod.ops(command)
 
 
 def paste(prod: FakeProduction, text: str, after: str = "") -> int:
@@ -126,6 +128,65 @@ def test_a_database_user_that_the_revision_did_not_have_needs_consent(
     prod.refuses(SWITCH, "billing will run code")
 
 
+@pytest.mark.parametrize(("code", "commit"), [(GOOD, "aaaaaaa"), ("3", "bbbbbbb")])
+def test_a_switch_to_the_database_in_use_is_dangerous_and_then_like_any_other(
+    prod: FakeProduction, damaged: Damaged, code: str, commit: str
+) -> None:
+    prod.refuses(f"database switch app {code} --yes", "DANGER: db.vendor.net:5432/app is already")
+    assert "already finished" not in prod.output
+
+    assert paste(prod, prod.output) == 0
+
+    assert damaged.events[-5:] == ["flush", "record", "deploy", "finish", "back up app"]
+    assert running(prod, damaged) == ("app", commit)
+    assert damaged.program.history.revisions[-1].migrations == ("api",)
+    prod.refuses(f"database switch app {code} --yes", "has already finished as revision 4")
+
+
+@pytest.mark.parametrize("event", ["scale", "deploy", "finish"])
+def test_a_killed_switch_in_place_resumes(
+    prod: FakeProduction, damaged: Damaged, event: str
+) -> None:
+    kill_at(prod, damaged, event, command=f"database switch app {GOOD} --yes --allow-danger")
+    prod.refuses("rollback 3 --yes --allow-danger", "a database switch is unfinished")
+    prod.ops("rebuild --dry-run --allow-danger")
+    assert ("rerun the switch" in prod.output) == (event != "finish")
+    assert paste(prod, prod.findings()[0]["fix"], after="^") == 0
+    assert running(prod, damaged) == ("app", "aaaaaaa")
+    assert damaged.events.count("flush") == 1
+
+
+@pytest.mark.parametrize("is_finished", [True, False])
+def test_a_backup_with_a_stale_file_offers_each_database(
+    prod: FakeProduction, damaged: Damaged, is_finished: bool
+) -> None:
+    stale = prod.file.read_text()
+    if is_finished:
+        prod.ops(SWITCH)
+    else:
+        kill_at(prod, damaged, "scale")
+    prod.file.write_text(stale)
+
+    prod.refuses(
+        "database psql -- -c SELECT", "--database db.vendor.net:5432/restored -- -c SELECT"
+    )
+    prod.refuses("database backup", "another database may be in use")
+
+    for command in re.findall("ops (database backup .*)", prod.output):
+        assert prod.ops(command) == 0
+    assert sorted(damaged.events[-2:]) == ["back up app", "back up restored"]
+
+
+def test_psql_names_its_database_and_opens_a_restored_one_on_another_server(
+    prod: FakeProduction, damaged: Damaged
+) -> None:
+    damaged.has_tables["pg2.vendor.net/copy"] = True
+    assert prod.ops("database psql") == 0
+    assert "database: db.vendor.net:5432/app" in prod.output
+    assert prod.ops("database psql --database pg2.vendor.net:5432/copy") == 0
+    prod.refuses("database psql --database 10.0.0.1/copy", "--database is invalid")
+
+
 def test_a_mistake_is_refused_before_any_service_stops(
     prod: FakeProduction, damaged: Damaged
 ) -> None:
@@ -133,7 +194,6 @@ def test_a_mistake_is_refused_before_any_service_stops(
     for arguments, cause in (
         (f"typo {GOOD}", "does not exist"),
         (f"empty {GOOD}", "has no tables"),
-        (f"app {GOOD}", "already in use"),
         ("restored 9", "neither a commit nor a revision"),
         ("restored ccccccc", "must be built"),
         (f"restored {GOOD} --direct-host pg2.vendor.net", "needs both"),
