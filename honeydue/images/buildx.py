@@ -111,17 +111,27 @@ def is_read(context: Path, variable: str) -> bool:
 def build(context: Path, image: Image, tag: str) -> str:
     """Build the image, push it as `tag`, and return its digest.
 
-    All timestamps are set to 1970, so identical files produce the same digest and cause no rollout.
-    An image that serves browsers gets a timestamp derived from its content instead. With a fixed
-    date, a web server would tell browsers that a changed file was "not modified".
+    The files of an image without hosts are dated 1970, so identical files produce the same digest
+    on any builder. Other images keep their files' real dates, because a web server responds with
+    "304 Not Modified" unless a changed file is newer. Only the builder's cache keeps their digest.
     """
-    push = f"name={tag},push=true"
+    metadata = context.parent / f"{image.service}.json"
+    # Layer compression dominates small builds. Compared with gzip, zstd is faster to compress and
+    # to extract, and its layers are smaller.
+    output = f"type=image,name={tag},push=true,oci-mediatypes=true,compression=zstd"
+    if not image.serves_browsers:
+        output += ",rewrite-timestamp=true"
     with reporting_failed_step(image):
-        if not image.serves_browsers:
-            return export_image(image, context, push)
-        content = export_image(image, context, "push=false").removeprefix("sha256:")
-        date = int(content[:7], 16)  # 28 bits: before August 1978
-        return export_image(image, context, f"{push},source-date-epoch={date}")
+        buildx(
+            *build_command(image, context),
+            *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
+            # The build time would change the digest, in the image's metadata and in its provenance.
+            "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
+            "--output", output, "--progress=plain", "--metadata-file", str(metadata),
+            **{SECRET + name: os.environ[SECRET + name] for name in image.secrets},
+        )  # fmt: skip
+    digest: str = json.loads(metadata.read_text())["containerimage.digest"]
+    return digest
 
 
 @contextmanager
@@ -151,25 +161,6 @@ def build_command(image: Image, context: Path) -> list[str]:
     command += ["--file", str(context / image.dockerfile), "--platform", "linux/amd64"]
     command += [f"--build-arg={name}={value}" for name, value in image.arguments.items()]
     return command
-
-
-def export_image(image: Image, context: Path, output: str) -> str:
-    """Run `docker buildx build` with these output options, and return the image's digest."""
-    metadata = context.parent / f"{image.service}.json"
-    buildx(
-        *build_command(image, context),
-        *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
-        # Provenance would include the build time, and so change the digest.
-        "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
-        # Layer compression dominates small builds. Compared with gzip, zstd is faster to compress
-        # and to extract, and its layers are smaller.
-        "--output", f"type=image,{output},"
-        "oci-mediatypes=true,rewrite-timestamp=true,compression=zstd",
-        "--progress=plain", "--metadata-file", str(metadata),
-        **{SECRET + name: os.environ[SECRET + name] for name in image.secrets},
-    )  # fmt: skip
-    digest: str = json.loads(metadata.read_text())["containerimage.digest"]
-    return digest
 
 
 def buildx(*arguments: str, **secret: str) -> str:

@@ -49,7 +49,7 @@ FAKE_TOOL: Final = """\
         files = sorted(path for path in pathlib.Path(words[2]).rglob("*") if path.is_file())
         content = "".join(f"{{path.name}} {{path.stat().st_mode:o}} {{path.read_text()}}"
                           for path in files)
-        content += service + "".join(re.findall("source-date-epoch=[0-9]+", line))
+        content += service
         digest = "sha256:" + hashlib.sha256(content.encode()).hexdigest()
         metadata = pathlib.Path(words[words.index("--metadata-file") + 1])
         metadata.write_text(json.dumps({{"containerimage.digest": digest}}))

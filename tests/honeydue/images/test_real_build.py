@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -112,10 +113,10 @@ def test_a_release_is_reused_and_only_changed_services_get_new_images(
     assert operator.release(first, *digests(before), app=NO_CHECKOUT) == before
 
 
-def test_a_changed_admin_panel_file_gets_a_new_modification_time(
+def test_a_changed_file_of_a_public_image_is_recent_and_newer_than_its_predecessor(
     operator: Operator, forge: Forge, tmp_path: Path
 ) -> None:
-    """Next.js derives a file's cache validator from its modification time and size."""
+    """Go's file server responds with "304 Not Modified" unless a file is newer."""
 
     def date(image: str) -> float:
         (tmp_path / "Dockerfile").write_text(f"FROM {image}\n")
@@ -124,12 +125,16 @@ def test_a_changed_admin_panel_file_gets_a_new_modification_time(
         return (output / "admin").stat().st_mtime
 
     before = operator.release(operator.commit())
+    time.sleep(1)  # A layer stores whole seconds.
+    edited_at = int(time.time())
     after = operator.release(operator.edit("admin/main.go"))
-    assert date(before["admin"]) != date(after["admin"])
+    assert date(before["admin"]) < edited_at <= date(after["admin"]) <= time.time()
     assert operator.release(operator.commit("--allow-empty")) == after
 
 
-def test_a_deleted_image_is_rebuilt_with_the_same_digest(operator: Operator, forge: Forge) -> None:
+def test_a_deleted_image_without_hosts_is_rebuilt_with_the_same_digest(
+    operator: Operator, forge: Forge
+) -> None:
     release = operator.edit("api/main.go")
     before = operator.release(release)
     credentials = Credentials(forge.server, USER, PASSWORD)
