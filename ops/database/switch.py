@@ -175,7 +175,8 @@ def _consequences(draft: Stack, plan: Plan, progress: Progress) -> Iterator[Line
 def _prepare(draft: Stack, observed: Observed, plan: Plan) -> None:
     """Do the slow work while the services still run, then check that nothing has changed."""
     settings = plan.settings
-    if images.find(settings, settings.images, draft.folder, trusts_tags=False).to_build:
+    must_build = images.find(settings, settings.images, draft.folder, trusts_tags=False).to_build
+    if must_build:
         draft.settings.write(
             {IMAGES: images.build_missing(settings, settings.images, draft.folder)}
         )
@@ -185,6 +186,8 @@ def _prepare(draft: Stack, observed: Observed, plan: Plan) -> None:
     draft.backend.clear_cache()
     observed.read_again(draft)
     downtime.require_stoppable(draft.connect())
+    if must_build:
+        images.forget_builds(draft, settings)
 
 
 def _write_stack_file(stack: Stack) -> None:

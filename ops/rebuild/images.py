@@ -25,8 +25,10 @@ from honeydue.local.tools import install
 from honeydue.local.waiting import waiting_for
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
+from ops.pulumi.stack import Stack
 from ops.terminal import say
 from ops.vendors.images import lost
+from ops.vendors.state import forget
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -147,3 +149,14 @@ def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
         images = result["images"]
         digests |= {builds[name].key(name): images[name].partition("@")[2] for name in builds}
     return digests
+
+
+def forget_builds(stack: Stack, settings: Settings) -> None:
+    """Remove the build commands from the state, after `build_missing` has replaced a lost image.
+
+    Each has stored its digests, and the new image may have another.
+    """
+    state = stack.backend.export()
+    forget(state, names=[f"Command::release{suffix}" for suffix in build_groups(settings)])
+    stack.backend.replace_state(state)
+    stack.changes.append("the state")

@@ -25,7 +25,6 @@ from honeydue.errors import OpsError
 from honeydue.health import Death
 from honeydue.hetzner import outage
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
-from honeydue.images.images import build_groups
 from honeydue.local.waiting import wait_until
 from honeydue.release.history.history import History
 from honeydue.release.history.switch import Progress
@@ -245,13 +244,10 @@ class CompleteState(Step):
 
 @dataclass(frozen=True)
 class ForgetBuilds(Step):
-    """Removes the build commands from the state, because their outputs refer to lost images."""
-
     settings: Settings
 
     def run(self, context: Context) -> None:
-        with _editing_the_state(context.stack) as state:
-            forget(state, names=[f"Command::release{end}" for end in build_groups(self.settings)])
+        images.forget_builds(context.stack, self.settings)
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import secrets
 
 import pytest
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
@@ -10,9 +11,10 @@ from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue.application.rollout import CHANGED_BY
 from honeydue.errors import OpsError
+from honeydue.images.request import BuildRequest
 from honeydue.kubernetes.manifests import labels
 from tests.support.fake_production import FakeProduction
-from tests.support.fake_pulumi import secure
+from tests.support.fake_pulumi import resource, secure
 from tests.support.fake_switch import GOOD, Damaged
 
 SWITCH = f"database switch restored {GOOD} --yes"
@@ -185,6 +187,44 @@ def test_psql_names_its_database_and_opens_a_restored_one_on_another_server(
     assert "database: db.vendor.net:5432/app" in prod.output
     assert prod.ops("database psql --database pg2.vendor.net:5432/copy") == 0
     prod.refuses("database psql --database 10.0.0.1/copy", "--database is invalid")
+
+
+@pytest.mark.parametrize("killed_at", ["", "scale", "deploy"])
+def test_a_switch_uses_the_new_digest_of_a_running_commit_whose_image_was_lost(
+    prod: FakeProduction, damaged: Damaged, monkeypatch: pytest.MonkeyPatch, killed_at: str
+) -> None:
+    image = prod.registry / "honeydue-api/bbbbbbb"
+    command = "database switch restored 3 --yes"
+
+    def lose_the_image() -> None:
+        image.unlink()
+        prod.pulumi.resources.append(resource("command:local:Command", "release"))
+
+    def build(request: BuildRequest) -> dict[str, object]:
+        """Like a builder with a cold cache, this produces another digest each time."""
+        image.write_text(f"sha256:{secrets.token_hex(32)}")
+        return {"images": {"api": f"{request.prefix}-api@{image.read_text()}"}}
+
+    monkeypatch.setattr("honeydue.images.build.main", build)
+    for tool in ("git", "docker"):
+        prod.install_tool(tool, "")
+    lose_the_image()
+    if killed_at:
+        kill_at(prod, damaged, killed_at, command=command)
+        lose_the_image()
+
+    assert prod.ops(command) == 0
+
+    assert not any(
+        entry["type"].endswith(":Command") for entry in prod.pulumi.updates[-1].resources
+    )
+    rebuilt = image.read_text()
+    assert damaged.program.history.revisions[-1].images == {"api": rebuilt}
+    damaged.program.meanwhile = lambda: None
+    damaged.program.edit({"environment.COLOR": "red"})
+    for later in ("deploy --settings-only --yes", "rollback --yes"):
+        assert prod.ops(later) == 0
+        assert damaged.program.history.revisions[-1].images == {"api": rebuilt}
 
 
 def test_a_mistake_is_refused_before_any_service_stops(
