@@ -2,7 +2,8 @@
 # The steps of the database backup jobs. Each step runs in its own container, in $HOME:
 #
 #   dump      dumps PostgreSQL to the file `database`, or writes `empty` if it has no tables
-#   store     uploads `database` to the bucket, tagged with $PURPOSE and $DATABASE, and prunes old backups
+#   store     uploads `database` to the bucket, tagged with $PURPOSE and $DATABASE. Without a
+#             purpose, as every night, it also prunes old backups
 #   fetch     downloads `database`, and `rows`: the row counts from the last restore test
 #   test      restores `database` into a temporary PostgreSQL, and compares its row counts with `rows`
 #   record    checks the restic repository, and uploads the new `rows`
@@ -215,8 +216,10 @@ case $1 in
     restic backup --quiet --json --stdin --stdin-filename=database --tag="$(cat size)" \
       --tag="purpose=${PURPOSE:-nightly}" --tag="database=$(cat source)" < database > summary
     # --keep-daily keeps only each day's last backup, which may have been taken after a mistake.
-    restic forget --quiet --group-by=paths --prune \
-      --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12
+    if [ -z "${PURPOSE-}" ]; then # Nobody waits for the nightly backup.
+      restic forget --quiet --group-by=paths --prune \
+        --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12
+    fi
     id=$(sed -nE 's/.*"snapshot_id":"([0-9a-f]{8}).*/\1/p' summary)
     echo "stored: $(cat size), id=$id"
     ;;

@@ -65,6 +65,11 @@ def test_old_backups_are_forgotten_last_and_only_beyond_the_retention(tmp_path: 
     assert {*retention, "--group-by=paths"} <= set(calls[-1].split())
 
 
+def test_only_the_nightly_backup_prunes(tmp_path: Path) -> None:
+    succeeded, calls = step(tmp_path, "store", PURPOSE="before revision 1")
+    assert (succeeded, calls[-1].split()[1]) == (True, "backup")
+
+
 def test_a_database_without_tables_stores_nothing_and_blocks_no_deploy(tmp_path: Path) -> None:
     assert step(tmp_path, "dump", TABLES="0", PURPOSE="before revision 1")[0]
     succeeded, calls = step(tmp_path, "store")
