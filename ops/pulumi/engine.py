@@ -21,7 +21,6 @@ from typing import Any, Final
 from pulumi import RunError, log
 from pulumi.automation import errors, events
 
-from honeydue import fast_imports
 from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.clients.pulumi.state import State
 from honeydue.errors import OpsError
@@ -193,8 +192,7 @@ class Engine:
         """
         with chdir(self._cli.folder):
             try:
-                with fast_imports():
-                    main = runpy.run_path("__main__.py")["main"]
+                main = runpy.run_path("__main__.py")["main"]
                 main(replace(request, state=self._backend.state()))
             except RunError as error:
                 # Pulumi prints an uncaught error twice, and a list of invalid settings is long.
@@ -262,9 +260,8 @@ def _require_current(seen: State, now: State) -> None:
 
 def _import_providers() -> None:
     """Import the provider SDKs that take seconds. The one for Kubernetes loads on demand."""
-    with fast_imports():
-        for name in ("pulumi_cloudflare", "pulumi_hcloud", "pulumi_tls", "pulumi_random"):
-            import_module(name)
+    for name in ("pulumi_cloudflare", "pulumi_hcloud", "pulumi_tls", "pulumi_random"):
+        import_module(name)
 
 
 def _quietly(prepare: Callable[[], object]) -> None:
