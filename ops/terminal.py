@@ -228,6 +228,10 @@ class Clock:
         self.began = datetime.now(UTC)
         self._printed: set[str] = set()
 
+    @property
+    def seconds(self) -> float:
+        return (datetime.now(UTC) - self.began).total_seconds()
+
     def allow_repeats(self) -> None:
         """Clear the set of printed lines that `say_once` uses to skip duplicates."""
         self._printed.clear()
@@ -236,7 +240,7 @@ class Clock:
         if line in self._printed:
             return
         self._printed.add(line)
-        minutes, seconds = divmod(round((datetime.now(UTC) - self.began).total_seconds()), 60)
+        minutes, seconds = divmod(round(self.seconds), 60)
         say(f"{minutes:3}:{seconds:02}  {line}", color)
 
 

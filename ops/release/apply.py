@@ -5,7 +5,6 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
 from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
@@ -159,7 +158,7 @@ def _warning_in(event: EngineEvent) -> str:
 
 
 def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
-    """After a deploy or rollback, print which release runs and whether users got errors.
+    """After a deploy or rollback, print what runs, how long it took, and if users got errors.
 
     Return `outcome`, or a failure outcome if a service or a public URL is failing.
     """
@@ -171,6 +170,8 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         line = f"The deploy failed. {line}, the same release as before."
     else:
         line = f"The deploy failed. {line}."
+    minutes, seconds = divmod(round(clock.seconds), 60)
+    line += f" That took {minutes} min {seconds} s." if minutes else f" That took {seconds} s."
     if history.next_number != before.next_number and history.revisions[-1].verification:
         line += f" {history.revisions[-1].verification}."
     line += "".join(_failed_requests(stack, history, clock))
@@ -183,8 +184,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
 
 def _failed_requests(stack: Stack, history: History, clock: Clock) -> Iterator[str]:
     with suppress(OpsError):
-        seconds = (datetime.now(UTC) - clock.began).total_seconds()
-        ended = traffic.read(stack.connect(), seconds).requests
+        ended = traffic.read(stack.connect(), clock.seconds).requests
         logged = [request for request in ended if request.at >= clock.began]
         for name, own in traffic.by_service(logged, stack.services_of(history)).items():
             if requests.Counts.of(own).affected:
