@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import os
 import signal
 from collections import defaultdict
@@ -77,15 +76,6 @@ def _plain_advice() -> Iterator[None]:
     yield
     os.environ.pop(suggest.STACK, None)
     os.environ.pop(suggest.FULL_NAME, None)
-
-
-@pytest.fixture(autouse=True)
-def _unfreeze_objects() -> None:
-    """Undo the `gc.freeze()` of any earlier in-process run of the Pulumi program.
-
-    Hypothesis relies on `gc.get_referrers()`, which ignores frozen objects.
-    """
-    gc.unfreeze()
 
 
 @pytest.fixture(autouse=True)

@@ -43,6 +43,7 @@ from tests.support.actions import (
     templates,
 )
 from tests.support.operator import NODES, OPS, STACK_FILE, Operator
+from tests.support.shipped import REHEARSAL
 from tests.support.silent_node import REDIS_CLI, node_of
 from tests.support.user import User
 
@@ -92,7 +93,7 @@ def test_the_first_run_shows_the_plan_the_progress_and_the_status(operator: Oper
 
 def test_the_committed_release_is_the_samples_first_commit(operator: Operator) -> None:
     """If you change rehearsal/app, write its new commit into Pulumi.rehearsal.yaml."""
-    committed = yaml.safe_load((REPOSITORY / STACK_FILE).read_text())["config"]["honeydue:release"]
+    committed = yaml.safe_load(REHEARSAL.read_text())["config"]["honeydue:release"]
     first = operator.must("git", "-C", f"{operator.home}/app", "rev-list", "--max-parents=0", "@")
     assert first.startswith(committed)
 

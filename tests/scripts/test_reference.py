@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import re
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
@@ -16,6 +17,7 @@ from rehearsal.home import REPOSITORY
 from scripts.reference.__main__ import DIRECTORY, FILES
 from tests.support import sample
 from tests.support.sample import config
+from tests.support.shipped import PRODUCTION, REHEARSAL
 from tests.support.stack_schema import SCHEMA, errors
 
 ENCRYPTED: Final = {"secure": "v1:abc"}
@@ -56,10 +58,12 @@ def test_schema_is_valid() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["Pulumi.prod.yaml", "Pulumi.rehearsal.yaml", "examples/Pulumi.trial.yaml"]
+    "file",
+    [PRODUCTION, REHEARSAL, REPOSITORY / "examples/Pulumi.trial.yaml"],
+    ids=lambda file: file.name,
 )
-def test_shipped_stack_file_links_to_the_schema_and_matches_it(name: str) -> None:
-    text = (REPOSITORY / name).read_text()
+def test_shipped_stack_file_links_to_the_schema_and_matches_it(file: Path) -> None:
+    text = file.read_text()
     assert text.startswith(f"{stacks.SCHEMA_COMMENT}\n")
     assert (REPOSITORY / stacks.SCHEMA_COMMENT.partition("=")[2]).exists()
     assert errors(yaml.safe_load(text)) == []

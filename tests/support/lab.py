@@ -31,6 +31,7 @@ from rehearsal.fakes import ZONES, start_plugins
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.serve import control, place
 from rehearsal.tools import pulumi
+from tests.support.shipped import REHEARSAL
 from tests.support.vendor_faults import RATE_LIMIT, Fault, inject
 
 BLOCK: Final = 33
@@ -248,7 +249,7 @@ def _make_program(folder: Path) -> None:
     folder.mkdir(parents=True)
     for name in ("honeydue", ".venv", "Pulumi.yaml"):
         (folder / name).symlink_to(REPOSITORY / name)
-    shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", folder)
+    shutil.copy(REHEARSAL, folder)
     program = (REPOSITORY / "__main__.py").read_text()
     for pattern, replacement in (
         (r"(?s)    history.save_infrastructure.*?\ndef main", f"    {LAST_LINE}\n\ndef main"),

@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ from honeydue.k3s import go_yaml
 from rehearsal import images, serve
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home
+from tests.support.shipped import STACKS
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 STACK_FILE = "Pulumi.rehearsal.yaml"
@@ -96,10 +98,12 @@ class Operator:
             cwd=REPOSITORY, capture_output=True, text=True, check=True,
         ).stdout.splitlines()  # fmt: skip
         for name in tracked:
-            if name.startswith(("tests/", "docs/")) or not (REPOSITORY / name).is_file():
+            is_left_out = name.startswith(("tests/", "docs/")) or fnmatch(name, "Pulumi.*.yaml")
+            if is_left_out or not (REPOSITORY / name).is_file():
                 continue
             (checkout / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(REPOSITORY / name, checkout / name)
+        shutil.copytree(STACKS, checkout, dirs_exist_ok=True)
         (checkout / ".venv").symlink_to(sys.prefix)
         return Operator(checkout, folder / "home")
 

@@ -1,0 +1,83 @@
+# yaml-language-server: $schema=docs/reference/stack.schema.json
+# Production. `ops init` prompts for each CHANGE_ME and for the secrets. `pulumi preview` lists
+# every missing or invalid setting, with the command that fixes it. Nothing is deployed until all
+# settings are valid. All settings and their defaults: docs/reference/settings.md
+config:
+  honeydue:preset: honeydue # defaults and validation. For other products: docs/your-application.md
+
+  # The application's services. All fields: docs/reference/settings.md#services
+  honeydue:services:
+    api:
+      build: { target: api }
+      primary: true
+      replicas: 3
+      port: 8000
+      hosts: [api, "@"] # "@" is the domain itself
+      healthcheck: /api/health/
+      # Deploys are verified with paths that use the database. `ops init` asks for the first.
+      # smokeTest: [/api/version/, { path: /api/tasks/, login: true }]
+      secrets: all
+      calls: [redis]
+      cpu: 250m
+      disk: 5Gi # enough for fifty concurrent uploads
+      startSeconds: 480 # the API migrates the database at startup
+      stopSeconds: 660 # an upload may take ten minutes
+    worker:
+      build: { target: worker }
+      singleton: true # two workers would send every email twice
+      secrets: all
+      calls: [redis]
+      cpu: 200m
+      stopSeconds: 60
+    admin:
+      build: { target: admin }
+      replicas: 2
+      port: 3000
+      hosts: [admin]
+      user: 1001
+      memory: 384Mi
+      writable: [/app/.next/cache]
+
+  honeydue:operator:
+    apiCidrs: [CHANGE_ME] # who may reach the Kubernetes API: your IP address with /32
+    sshPublicKey: CHANGE_ME # ~/.ssh/id_ed25519.pub; port 22 stays closed
+
+  honeydue:cluster:
+    location: nbg1
+    # To add or remove a node, edit this list and run `pulumi up`. There must be 1, 3, 5 or 7
+    # managers (control plane nodes); a node with `role: agent` runs only pods. To change a node's
+    # serverType (default: cx33) or location, also give it a new number, which replaces the server.
+    nodes:
+      - { name: honeydue-1 }
+      - { name: honeydue-2 }
+      - { name: honeydue-3 }
+  honeydue:k3s: CHANGE_ME # version and checksum; `ops nodes upgrade` updates it
+
+  honeydue:dns:
+    zoneId: CHANGE_ME # shown on your domain's overview page at Cloudflare
+    zone: myhoneydue.com # serves api.myhoneydue.com, admin.… and myhoneydue.com itself
+
+  honeydue:database:
+    maxConnections: 100 # the result of `SHOW max_connections` in PostgreSQL
+
+  docker:registryAuth: # read-only credentials, for the nodes and for Pulumi's Docker provider
+    - address: gitea.treytartt.com
+      username: admin
+  honeydue:registry:
+    namespace: admin
+
+  honeydue:release: CHANGE_ME # the commit to deploy; `ops deploy` updates it
+  honeydue:app:
+    path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
+
+  # The application's variables. Defaults: docs/reference/settings.md#preset-variables
+  honeydue:environment:
+    DB_HOST: CHANGE_ME
+    POSTGRES_USER: CHANGE_ME
+    EMAIL_HOST: CHANGE_ME
+    EMAIL_HOST_USER: CHANGE_ME
+    APNS_KEY_ID: CHANGE_ME
+    APNS_TEAM_ID: CHANGE_ME
+    APNS_TOPIC: CHANGE_ME
+  # Who gets a kubeconfig. If you change a number, `pulumi up` issues a new one and revokes the old.
+  honeydue:kubeconfigs: { operator: 1 }
