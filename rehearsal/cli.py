@@ -111,7 +111,7 @@ def old_command() -> None:
 
     See docs/moving-in.md.
     """
-    from rehearsal import old  # noqa: PLC0415 - slow import that only this command needs
+    from rehearsal import moving as old  # noqa: PLC0415 - slow import that only this command needs
 
     home = Home.current()
     system.install_missing("rehearsal")

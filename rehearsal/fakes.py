@@ -22,7 +22,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
-from rehearsal.old import OLD_DATABASE, OldProduction
+from rehearsal.moving import OLD_DATABASE, OldProduction
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.fake import FakeRegistry

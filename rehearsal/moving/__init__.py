@@ -27,7 +27,7 @@ from rehearsal.cluster import commands
 from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.home import Home, replace_file
-from rehearsal.old.processes import PORTS, WEB, Programs
+from rehearsal.moving.processes import PORTS, WEB, Programs
 from rehearsal.tools.binaries import KUBERNETES
 from rehearsal.traffic.definitions import definitions
 
