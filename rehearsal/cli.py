@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Sequence
 from enum import StrEnum
+from importlib import import_module
 from textwrap import indent
 from typing import Annotated, Literal
 from urllib.parse import urlencode
@@ -19,12 +20,10 @@ import typer
 from rehearsal import images, own_stack, serve, tour
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.environment import STACK, environment
-from rehearsal.home import Home, RehearsalError
+from rehearsal.home import HAS_THE_MOVE, Home, RehearsalError
 from rehearsal.kubelet.failures import KINDS, STATUSES
 from rehearsal.lose import lose, silence
-from rehearsal.terminal import waiting
 from rehearsal.tools import system
-from rehearsal.tools.cache import make
 
 Failure = StrEnum("Failure", {kind: kind for kind in KINDS})  # type: ignore[misc]  # dynamic
 FAILURES = "; ".join(f"{kind}: {meaning}" for kind, meaning in KINDS.items())
@@ -111,15 +110,12 @@ def old_command() -> None:
 
     See docs/moving-in.md.
     """
-    from rehearsal import moving as old  # noqa: PLC0415 - slow import that only this command needs
-
+    if not HAS_THE_MOVE:
+        raise RehearsalError("the code for the move was deleted\n  fix: use an earlier commit")
     home = Home.current()
     system.install_missing("rehearsal")
     environment(home)
-    with waiting("Building the sample application (first run only)"):
-        make(*old.processes.BINARIES.values())
-    response = serve.control(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
-    print(old.next_steps(response["kubeconfig"]))
+    print(import_module("rehearsal.moving.entry").start(home))
 
 
 @app.command()

@@ -12,6 +12,7 @@ import signal
 import sys
 import threading
 from contextlib import ExitStack
+from importlib import import_module
 from typing import Final
 
 from rehearsal import database, heartbeat, images
@@ -21,8 +22,7 @@ from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
-from rehearsal.home import REPOSITORY, Home, RehearsalError
-from rehearsal.moving import OLD_DATABASE, OldProduction
+from rehearsal.home import HAS_THE_MOVE, REPOSITORY, Home, RehearsalError
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.fake import FakeRegistry
@@ -80,14 +80,16 @@ def serve(home: Home) -> None:
         redis = RedisPods(home.nodes / "redis", at.block, cluster)
         running.callback(redis.stop)
         heartbeat.install(home, at.edge, cluster, redis, running)
-        old = OldProduction(home, at, store, cluster, way=routing, redis=redis)
-        running.callback(old.stop)
         running.callback(_s3_vendor(home, at).stop)
         server = running.enter_context(
             database.Postgres(home.root / "database", tls=(at.database, routing.pair))
         )
         server.create_sample_table()
-        _declare_old(hetzner, old, server)
+        if HAS_THE_MOVE:
+            moving = import_module("rehearsal.moving.entry")
+            old = moving.OldProduction(home, at, store, cluster, way=routing, redis=redis)
+            running.callback(old.stop)
+            moving.declare(hetzner, old, server)
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)
         hetzner.resume()
@@ -145,25 +147,6 @@ def _declare_silence(hetzner: FakeHetzner, cluster: LocalDatacenter) -> None:
 
     for method in ("PUT", "DELETE"):
         hetzner.app.operator(method, "/silent/<name>")(silence)
-
-
-def _declare_old(hetzner: FakeHetzner, old: OldProduction, server: database.Postgres) -> None:
-    @hetzner.app.operator("POST", "/old")
-    def _start(call: Call) -> Reply:
-        server.create_database(OLD_DATABASE)
-        old.start()
-        call.after(old.wait)
-        return Reply({"kubeconfig": str(old.kubeconfig)})
-
-    @hetzner.app.operator("POST", "/application")
-    def _run_the_application(_: Call) -> Reply:
-        old.run_the_application()
-        return Reply({})
-
-    @hetzner.app.operator("DELETE", "/old")
-    def _switch_off(_: Call) -> Reply:
-        old.switch_off()
-        return Reply({})
 
 
 def _started(forge: Forge) -> dict[str, str]:

@@ -315,3 +315,12 @@ async def _cancel_other_tasks() -> None:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def managed_inputs(recording: Recording) -> dict[str, Any]:
+    """Return the inputs that Pulumi would compare, by URN."""
+    return {
+        resource.urn: {k: v for k, v in resource.inputs.items() if k not in resource.ignore_changes}
+        for resource in recording
+        if resource.name != "releases"
+    }

@@ -16,7 +16,9 @@ import pytest
 
 from rehearsal.home import REPOSITORY
 
-IMPORT: Final = r"^\s*(from|import) (tests\.)?(ops|honeydue)(\.moving| import .*\bmoving\b)"
+IMPORT: Final = (
+    r"^\s*(from|import) (tests\.)?(ops|honeydue|rehearsal|e2e)(\.moving| import .*\bmoving\b)"
+)
 
 
 @pytest.mark.gate
