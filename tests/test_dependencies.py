@@ -10,18 +10,16 @@ import re
 import subprocess
 import sys
 from functools import cache
+from importlib.metadata import packages_distributions
 from pathlib import Path
+from typing import Final
 
 import pytest
 
 from rehearsal.home import REPOSITORY
 
 # The packages that requirements.txt installs. OPS adds those of ops/requirements.txt.
-PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
-PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests", "lightkube", "httpx2"}
-PROGRAM |= {"certifi", "dns"}
-PROGRAM |= {"semver", "google"}  # dependencies of the Pulumi SDK
-OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
+OUR_OWN: Final = ("honeydue", "ops", "rehearsal", "scripts", "tests")
 
 
 @cache
@@ -46,19 +44,29 @@ def imports(part: str) -> set[tuple[str, str]]:
     return packages
 
 
+def required(file: Path) -> set[str]:
+    """Return the pins in a requirements file, and in those that it includes."""
+    lines = file.read_text().splitlines()
+    others = [file.parent / line[3:] for line in lines if line.startswith("-r ")]
+    own = {line.split(";")[0].lower() for line in lines if "==" in line}
+    return own.union(*map(required, others))
+
+
 @pytest.mark.parametrize(
-    ("part", "may"),
-    [
-        ("honeydue", PROGRAM),
-        ("ops", OPS),
-    ],
+    ("part", "folder"),
+    [("honeydue", "."), ("ops", "ops"), *((part, "rehearsal") for part in OUR_OWN[2:])],
 )
-def test_a_package_imports_only_its_own_dependencies(part: str, may: set[str]) -> None:
-    packages = {name for _, name in imports("honeydue") if name.startswith("pulumi_")}
-    allowed = may | sys.stdlib_module_names
-    if "pulumi" in may:
-        allowed |= packages
-    assert [use for use in imports(part) if use[1] not in allowed] == []
+def test_every_imported_package_is_declared(part: str, folder: str) -> None:
+    declared = {
+        pin.partition("==")[0] for pin in required(REPOSITORY / folder / "requirements.txt")
+    }
+    installed = {
+        package
+        for package, names in packages_distributions().items()
+        if any(re.sub("[_.]", "-", name.lower()) in declared for name in names)
+    }
+    allowed = installed | sys.stdlib_module_names | {*OUR_OWN, "_typeshed"}
+    assert sorted(use for use in imports(part) if use[1] not in allowed) == []
 
 
 def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> None:
@@ -74,12 +82,6 @@ def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> N
 @pytest.mark.parametrize("name", ["ops", "rehearsal"])
 def test_lock_files_include_every_requirement(name: str) -> None:
     """`make update` generates the lock files. pip enforces a checksum for each locked package."""
-
-    def required(file: Path) -> set[str]:
-        lines = file.read_text().splitlines()
-        others = [file.parent / line[3:] for line in lines if line.startswith("-r ")]
-        own = {line.split(";")[0].lower() for line in lines if "==" in line}
-        return own.union(*map(required, others))
 
     locked = re.findall(
         r"(?m)^(\S+==[^\s;]+)", (REPOSITORY / name / "requirements.lock").read_text()
