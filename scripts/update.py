@@ -88,7 +88,10 @@ class Anonymous(httpx.Auth):
 
 
 def update_images() -> None:
-    """Pin each image to the latest tag and digest of its major version and variant (`-alpine`)."""
+    """Pin each image to the latest tag and digest of its major version and variant (`-alpine`).
+
+    Redis keeps its minor version, because an older one may be unable to read a newer one's data.
+    """
     text = VERSIONS.read_text()
     with httpx.Client(auth=Anonymous(), timeout=60) as http:
         for name, old, kind, digest in IMAGE.findall(text):
@@ -99,7 +102,7 @@ def update_images() -> None:
                 tags += response.json()["tags"]
                 following = response.links.get("next", {}).get("url")
                 page = str(response.url.join(following)) if following else ""
-            new = newest_tag(tags, old, kind)
+            new = newest_tag(tags, old, kind, fixed=2 if path.endswith("/redis") else 1)
             manifest = f"https://{server}/v2/{path}/manifests/{new}{kind}"
             published = http.head(manifest, headers={"Accept": INDEX}).raise_for_status()
             its_digest = published.headers["docker-content-digest"]
@@ -109,8 +112,10 @@ def update_images() -> None:
     VERSIONS.write_text(text)
 
 
-def newest_tag(tags: Iterable[str], old: str, kind: str) -> str:
-    numbers = re.sub(r"\.\d+", r"\\.\\d+", old)  # 8.2.6 → 8\.\d+\.\d+
+def newest_tag(tags: Iterable[str], old: str, kind: str, *, fixed: int) -> str:
+    """Return the newest version that has as many numbers as `old`, and its first `fixed` ones."""
+    parts = old.split(".")
+    numbers = r"\.".join(parts[:fixed] + [r"\d+"] * len(parts[fixed:]))
     same = re.compile(rf"({numbers}){re.escape(kind)}")
     versions = [match[1] for match in map(same.fullmatch, tags) if match]
     return max(versions, key=lambda version: [int(part) for part in version.split(".")])
@@ -210,7 +215,8 @@ def main() -> None:
         sys.exit(f"error: {error}")
     finally:
         if command := undo(before):
-            print(f"To test the update: make test. To undo it: {command}")
+            print("Next: docs/book/11-everyday-tasks.md#update-the-dependencies")
+            print(f"To undo the update: {command}")
 
 
 if __name__ == "__main__":

@@ -43,7 +43,9 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
             digest = f"sha256:{hashlib.sha256(version.encode()).hexdigest()}"
             return httpx.Response(200, headers={"docker-content-digest": digest})
         if request.url.params.get("last"):
-            return httpx.Response(200, json={"tags": ["18.10-alpine", "0.19.10", "8.9.1-alpine"]})
+            return httpx.Response(
+                200, json={"tags": ["18.10-alpine", "0.19.10", "8.9.1-alpine", "8.2.99-alpine"]}
+            )
         tags = [
             "3.14.9-alpine",
             "18.9-alpine",
@@ -62,7 +64,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     runpy.run_path(str(tmp_path / "scripts/update.py"))["update_images"]()
     written = runpy.run_path(str(tmp_path / "honeydue/config/versions.py"))
     images = [written["REDIS_IMAGE"], *written["DATABASE_IMAGES"].values()]
-    for image, version in zip(images, ("8.9.1-alpine", "18.10-alpine", "0.19.10"), strict=True):
+    for image, version in zip(images, ("8.2.99-alpine", "18.10-alpine", "0.19.10"), strict=True):
         assert image.endswith(f":{version}@sha256:{hashlib.sha256(version.encode()).hexdigest()}")
 
 
