@@ -11,7 +11,8 @@ from honeydue.config.operation import Operation
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
-from honeydue.release.history.history import History, Origin
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
 from honeydue.release.run.inputs import Inputs, Request, make_plan

@@ -10,7 +10,7 @@ import typer
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.release.history.history import Revision
+from honeydue.release.history.revision import Revision
 from ops.options import AsJson, StackOption
 from ops.runner import Commands
 from ops.terminal import paint, say, table

@@ -8,7 +8,8 @@ from textwrap import indent
 from typing import Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.release.history.history import History, Revision
+from honeydue.release.history.history import History
+from honeydue.release.history.revision import Revision
 from honeydue.release.history.switch import Switch
 from ops.terminal import say, table
 from ops.vendors.backups import ResticSnapshot

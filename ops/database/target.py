@@ -10,8 +10,9 @@ from honeydue.config.changes import DIRECT_HOST, RELEASE, SERVICES, Change, valu
 from honeydue.config.commits import are_same, is_among
 from honeydue.errors import OpsError
 from honeydue.images.checkout import Checkout
-from honeydue.release.history.history import History, Revision
+from honeydue.release.history.history import History
 from honeydue.release.history.release import Release
+from honeydue.release.history.revision import Revision
 from honeydue.release.history.switch import Switch
 from honeydue.release.planning.restore import code_to_set
 from ops.pulumi.stack import Stack

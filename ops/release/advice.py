@@ -11,7 +11,7 @@ from honeydue import suggest
 from honeydue.diagnostics.diagnosis import Kind, Objects, diagnose
 from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
-from honeydue.release.history.history import CI
+from honeydue.release.history.origin import CI
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger
 from honeydue.release.planning.next_steps import (

@@ -39,7 +39,7 @@ from honeydue.health import requests
 from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import ago
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import Origin
+from honeydue.release.history.origin import Origin
 from honeydue.release.planning.dangers import missed_changes
 from honeydue.release.run.replacement import refuse_a_taint
 from honeydue.release.verification.evidence import describe_endpoints

@@ -16,8 +16,9 @@ from typing import Any, Final
 from honeydue.clients.pulumi.state import EXTRAS_PAGE, SECRET, describe, is_ignored
 from honeydue.config.changes import Change, applied, short_name, value
 from honeydue.errors import OpsError
-from honeydue.release.history import store
-from honeydue.release.history.history import Origin, timestamp
+from honeydue.release.history import recording, store
+from honeydue.release.history.origin import Origin
+from honeydue.release.history.revision import timestamp
 from honeydue.release.run.inputs import Request
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
@@ -206,7 +207,8 @@ def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
     )
     sequence = store.next_sequence(stack.backend.state().resources)
     replaced = {path: value(history.infrastructure, path) for path in change}
-    encoded = store.encode(history.appended(revision, replaced).succeeded(), sequence)
+    history = recording.appended(history, revision, replaced)
+    encoded = store.encode(recording.succeeded(history), sequence)
     return encoded | {key: _secret(encoded[key]) for key in store.SECRET_FIELDS}
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from honeydue.release.history.history import Origin
+from honeydue.release.history.origin import Origin
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 

@@ -9,7 +9,8 @@ from typing import Any
 from honeydue.config import changes
 from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
-from honeydue.release.history.history import History, Origin
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from tests.support.fake_production import FakeProduction

@@ -5,8 +5,10 @@ from __future__ import annotations
 from functools import cache
 
 from honeydue.config import release_settings
-from honeydue.release.history.history import History, Revision
+from honeydue.release.history import recording
+from honeydue.release.history.history import History
 from honeydue.release.history.release import Release
+from honeydue.release.history.revision import Revision
 from tests.support import sample
 from tests.support.releases import TIME
 
@@ -27,12 +29,14 @@ def started(history: History) -> History:
     built = _sample_release().commits
     own = {"commits": dict.fromkeys(built, commit), "images": dict.fromkeys(built, digest(commit))}
     revision = Revision(number=number, time=TIME, user="anna", action="deploy", status="pending")
-    return history.appended(revision).with_release(_sample_release().model_copy(update=own))
+    return recording.with_release(
+        recording.appended(history, revision), _sample_release().model_copy(update=own)
+    )
 
 
 @cache
 def history_of(deploys: int) -> History:
     """Return the history of this many successful deploys."""
     if deploys:
-        return started(history_of(deploys - 1)).succeeded()
+        return recording.succeeded(started(history_of(deploys - 1)))
     return History(infrastructure=release_settings.infrastructure_of(sample.settings().config))

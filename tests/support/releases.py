@@ -18,7 +18,9 @@ from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, RestoreAction
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import History, Origin
+from honeydue.release.history import recording
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.history.release import Release
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
@@ -92,7 +94,8 @@ class Production:
         history = history.model_copy(update={"infrastructure": infrastructure})
         number = history.revisions[-1].number
         if plan.deploys:
-            history = history.with_release(_built(plan)).with_results(
+            history = recording.with_results(
+                recording.with_release(history, _built(plan)),
                 backup=f"backup{number}" if plan.takes_a_backup else "",
                 migrations=tuple(job.service_name for job in plan.migrations),
                 phase="rollout",
@@ -100,14 +103,16 @@ class Production:
         if end == "is killed":
             return replace(self, history=history)
         if end == "times out":
-            return replace(self, history=history.failed("no response", "platform"))
+            return replace(self, history=recording.failed(history, "no response", "platform"))
         if end == "fails":
-            return replace(self, history=history.failed("a crash", "release", failed_service="api"))
-        history = history.with_live([number])
+            return replace(
+                self, history=recording.failed(history, "a crash", "release", failed_service="api")
+            )
+        history = recording.with_live(history, [number])
         if end == "fails halfway":
-            history = history.failed("a crash", "release", failed_service="worker")
+            history = recording.failed(history, "a crash", "release", failed_service="worker")
         else:
-            history = history.with_results(failing_urls=failing).succeeded()
+            history = recording.succeeded(recording.with_results(history, failing_urls=failing))
         return Production(history, () if plan.reverts_drift else self.drifts)
 
 

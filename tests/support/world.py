@@ -40,7 +40,8 @@ from honeydue.config.operation import Deploy
 from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
-from honeydue.release.history.history import History, Origin
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.history.release import Release
 from honeydue.release.history.switch import Progress
 from honeydue.release.planning.next_steps import Situation, Track, next_steps

@@ -23,8 +23,9 @@ import pulumi
 
 from honeydue.clients.pulumi.internals import value_of
 from honeydue.config import changes, release_settings
-from honeydue.release.history.history import History, Revision
+from honeydue.release.history.history import History
 from honeydue.release.history.release import Release
+from honeydue.release.history.revision import Revision
 
 STASH: Final = "pulumi:index:Stash"
 ARCHIVE: Final = "honeydue:release:History"

@@ -14,8 +14,10 @@ from honeydue.config.models import preset
 from honeydue.config.models.alerts import is_configured
 from honeydue.config.models.base import as_text
 from honeydue.config.operation import Deploy
-from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.history.release import Release, longest_prefix
+from honeydue.release.history.revision import Revision
 from honeydue.release.planning.advice import Step
 from honeydue.release.planning.plan import Plan
 

@@ -31,8 +31,10 @@ from honeydue.diagnostics.diagnosis import Finding, Kind
 from honeydue.errors import OpsError
 from honeydue.health.urls import set_login
 from honeydue.release.drift.detection import WORKLOADS, Drift
-from honeydue.release.history.history import CI, History, Origin, Revision
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import CI, Origin
 from honeydue.release.history.release import Release
+from honeydue.release.history.revision import Revision
 from honeydue.release.history.switch import Progress, Switch
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step

@@ -18,8 +18,11 @@ from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation, Restore
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import History, Origin, Revision
+from honeydue.release.history import recording
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.history.release import Release, pod_templates
+from honeydue.release.history.revision import Revision
 
 
 @dataclass(frozen=True)
@@ -375,8 +378,8 @@ class Plan:
             on_stale_state=self.history.is_stale,
             failures_before=self.failures_before(failures_now),
         )
-        history = self.history.appended(revision, self._replaced)
-        return history.with_release(self.release) if self.deploys else history
+        history = recording.appended(self.history, revision, self._replaced)
+        return recording.with_release(history, self.release) if self.deploys else history
 
     @property
     def _replaced(self) -> dict[str, Any]:
@@ -400,7 +403,7 @@ class Plan:
             action="targeted",
             changed=tuple(map(changes.short_name, paths)),
         )
-        return self.history.appended(revision).succeeded()
+        return recording.succeeded(recording.appended(self.history, revision))
 
 
 def _migration(release: Release, job: Service) -> tuple[object, ...]:

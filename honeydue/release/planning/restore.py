@@ -14,8 +14,10 @@ from honeydue.config.loading.messages import UNKNOWN, SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.operation import Restore, RestoreAction
 from honeydue.errors import OpsError
-from honeydue.release.history.history import KEPT, History, Revision
+from honeydue.release.history.history import History
+from honeydue.release.history.record import KEPT
 from honeydue.release.history.release import Release
+from honeydue.release.history.revision import Revision
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.plan import Plan
 

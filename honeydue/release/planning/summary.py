@@ -15,7 +15,7 @@ from honeydue.config.loading import messages
 from honeydue.config.loading.parsing import parse
 from honeydue.config.loading.secrecy import Names, secrecy
 from honeydue.config.models import order, preset
-from honeydue.release.history.history import Revision
+from honeydue.release.history.revision import Revision
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.restore import first_startup_migration, later_schema_changes
 

@@ -27,7 +27,8 @@ from honeydue.config.operation import Deploy, Operation, Restore, with_skips
 from honeydue.errors import OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release.history import store
-from honeydue.release.history.history import History, Origin
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
 from honeydue.release.planning import restore
 from honeydue.release.planning.next_steps import refuse_to_undo_a_switch
 from honeydue.release.planning.plan import Plan

@@ -20,7 +20,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection, revert
-from honeydue.release.history import switch
+from honeydue.release.history import recording, switch
 from honeydue.release.history.history import History
 
 
@@ -65,7 +65,8 @@ class Inspection:
         Kubernetes continues a rollout after `pulumi up` is interrupted, and the state may be stale.
         """
         history = history.with_newest_in_cluster(self.newest_revision)
-        return history.with_live(self.live_revisions.values()).with_switch(self.switch_record)
+        history = history.with_switch(self.switch_record)
+        return recording.with_live(history, self.live_revisions.values())
 
 
 def cluster_of(previous: State) -> Cluster | None:

@@ -28,7 +28,8 @@ from honeydue.clients.registry import (
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.local.threads import map_concurrently
-from honeydue.release.history.history import KEPT, History
+from honeydue.release.history.history import History
+from honeydue.release.history.record import KEPT
 
 _HASHED: Final = re.compile(
     r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"

@@ -11,7 +11,8 @@ from honeydue.application.stages import Stages
 from honeydue.clients.pulumi import state
 from honeydue.errors import LoginError, OpsError
 from honeydue.health.requests import Counts
-from honeydue.release.history.history import Phase, timestamp
+from honeydue.release.history import recording
+from honeydue.release.history.revision import Phase, timestamp
 from honeydue.release.history.store import Store
 from honeydue.release.planning.plan import Plan
 
@@ -62,8 +63,8 @@ class Recorder:
         """
         if not self._plan.has_revision:
             return
-        started = self._plan.started(before, self._time).with_rolled_out(live)
-        self.history = started.with_results(required_logins=tuple(required_logins))
+        started = recording.with_rolled_out(self._plan.started(before, self._time), live)
+        self.history = recording.with_results(started, required_logins=tuple(required_logins))
         if not self._wait(self._store.save("revision-started", self.history)):
             self.is_targeted = True
             self.history = self._plan.targeted(self._time)
@@ -73,7 +74,8 @@ class Recorder:
         """Save the image digests, the backup's ID and the upcoming migrations."""
         if self._plan.deploys:
             migrations = tuple(job.service_name for job in built.migrations)
-            self.history = self.history.with_release(built.release).with_results(
+            self.history = recording.with_results(
+                recording.with_release(self.history, built.release),
                 backup=backup,
                 phase="migration" if migrations else "rollout",
                 migrations=migrations,
@@ -83,22 +85,24 @@ class Recorder:
             self._wait(self._store.save("revision-prepared", self.history))
 
     def note_live(self, numbers: Collection[int]) -> None:
-        self.history = self.history.with_live(numbers)
+        self.history = recording.with_live(self.history, numbers)
 
     def note_rollouts(self, complete: Sequence[str], under_way: Sequence[str]) -> None:
         """Note how far the services have got in a deploy that has failed."""
         if self._plan.deploys and not self._has_ended:
-            self.history = self.history.with_results(
-                rolled_out=tuple(complete), rolling_out=tuple(under_way)
+            self.history = recording.with_results(
+                self.history, rolled_out=tuple(complete), rolling_out=tuple(under_way)
             )
 
     def record_success(self, built: Plan, rollouts: dict[str, list[str]], results: Results) -> None:
         if not self._plan.deploys and not built.release.is_like(self._plan.release):
             # `--replace` has rebuilt a lost image, with a different digest.
             started = self._plan.started({}, self._time)
-            self.history = started.with_results(action="deploy").with_release(built.release)
+            started = recording.with_results(started, action="deploy")
+            self.history = recording.with_release(started, built.release)
         if self.history.revisions[-1].status == "pending":
-            self.history = self.history.with_results(**results._asdict()).succeeded()
+            self.history = recording.with_results(self.history, **results._asdict())
+            self.history = recording.succeeded(self.history)
         verified = self.history.rollouts | rollouts
         self.history = self.history.model_copy(update={"rollouts": verified})
         self._wait(self._end())
@@ -108,7 +112,8 @@ class Recorder:
             return
         if self._plan.has_revision:
             reason = error.what.partition("\n")[0]
-            self.history = self.history.failed(
+            self.history = recording.failed(
+                self.history,
                 reason,
                 error.cause,
                 phase=self.phase,
@@ -120,7 +125,7 @@ class Recorder:
     async def _end(self) -> None:
         self._has_ended = True
         if self._plan.has_revision:
-            self.history = self.history.with_results(ended=timestamp())
+            self.history = recording.with_results(self.history, ended=timestamp())
         self._store.archive(self.history)
         if self._plan.has_revision:
             await self._store.save("revision-finished", self.history)

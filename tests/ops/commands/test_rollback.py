@@ -9,6 +9,7 @@ import pytest
 
 from honeydue.config import changes
 from honeydue.errors import OpsError
+from honeydue.release.history import recording
 from honeydue.release.planning.plan import Plan
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -84,7 +85,7 @@ def test_the_automatic_rollback_shrinks_redis_and_says_so(
 def test_an_unknown_stored_setting_names_the_commit_that_knows_it(
     prod: FakeProduction, program: FakeProgram
 ) -> None:
-    history = program.history.with_results(repository="1234abc")
+    history = recording.with_results(program.history, repository="1234abc")
     release = history.releases[2]
     newer = changes.applied(release.settings, {"honeydue:services.api.sidecar": "on"})
     releases = history.releases | {2: release.model_copy(update={"settings": newer})}

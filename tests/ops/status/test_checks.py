@@ -15,7 +15,7 @@ from honeydue.clients.kubernetes.client import NAME
 from honeydue.diagnostics.diagnosis import Finding, Kind, Objects
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import Origin
+from honeydue.release.history.origin import Origin
 from ops.pulumi.backend import Update
 from ops.status import checks
 from ops.status.snapshot import Snapshot

@@ -15,6 +15,7 @@ from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, TAG_ANNOTATION
 from honeydue.errors import OpsError
+from honeydue.release.history import recording
 from ops.status import health
 from tests.support.fake_cluster import pod, typed
 from tests.support.fake_production import HETZNER, HOST, NODES, FakeProduction
@@ -235,7 +236,9 @@ def test_a_rejected_login_is_critical_only_if_it_worked_before_an_unfinished_dep
     assert is_critical() == [False]
     with pytest.raises(OpsError):
         program.up({"release": "badbad0"})
-    prod.set_history(program.history.with_results(required_logins=(f"https://{HOST}/me",)))
+    prod.set_history(
+        recording.with_results(program.history, required_logins=(f"https://{HOST}/me",))
+    )
     assert is_critical() == [True]
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from honeydue.release.history.history import KEPT
+from honeydue.release.history import recording
+from honeydue.release.history.record import KEPT
 from tests.support.histories import history_of, started
 
 
@@ -13,13 +14,17 @@ def test_only_the_oldest_release_is_forgotten_and_its_revision_is_kept() -> None
 
 
 def test_failed_deploys_evict_no_release_and_are_kept_only_if_they_went_live() -> None:
-    history = started(history_of(KEPT - 1)).failed("a crash", "release")
-    history = started(history).with_live([KEPT + 1]).failed("a crash", "release")
-    history = started(history).succeeded()
+    history = recording.failed(started(history_of(KEPT - 1)), "a crash", "release")
+    history = recording.failed(
+        recording.with_live(started(history), [KEPT + 1]), "a crash", "release"
+    )
+    history = recording.succeeded(started(history))
     assert list(history.releases) == [*range(1, KEPT), KEPT + 1, KEPT + 2]
 
 
 def test_deploying_a_release_again_evicts_no_other() -> None:
     full = history_of(KEPT)
-    again = full.appended(started(full).revisions[-1]).with_release(full.releases[KEPT])
-    assert again.succeeded().releases == full.releases
+    again = recording.with_release(
+        recording.appended(full, started(full).revisions[-1]), full.releases[KEPT]
+    )
+    assert recording.succeeded(again).releases == full.releases

@@ -8,6 +8,7 @@ from typing import Any
 
 import pulumi
 
+from honeydue.release.history import recording
 from honeydue.release.history.history import History
 from honeydue.release.history.store import Store, read_history
 from tests.support.histories import history_of, started
@@ -24,9 +25,9 @@ def deploy(state: Sequence[dict[str, Any]], number: int) -> Recording:
     async def save() -> None:
         store = Store(state)
         await store.save("revision-started", pending)
-        await store.save("revision-prepared", pending.with_results(backup="1234abcd"))
-        store.archive(pending.succeeded())
-        await store.save("revision-finished", pending.succeeded())
+        await store.save("revision-prepared", recording.with_results(pending, backup="1234abcd"))
+        store.archive(recording.succeeded(pending))
+        await store.save("revision-finished", recording.succeeded(pending))
 
     return record(lambda: pulumi.Output.from_input("").apply(lambda _: save()))
 
@@ -40,10 +41,10 @@ def test_current_and_replaced_secrets_are_encrypted_in_every_part() -> None:
     first = deploy([], 1)
     state = list(map(vars, first))
     idle = record(lambda: Store(state).keep_checkpoints())
-    for recording in (first, idle):
+    for recorded in (first, idle):
         for secret in ("sample-database-password", "sample-old"):
-            assert secret in json.dumps(recording.requests)
-            assert secret not in plaintext(recording.requests)
+            assert secret in json.dumps(recorded.requests)
+            assert secret not in plaintext(recorded.requests)
 
 
 def test_a_run_without_changes_keeps_every_checkpoint() -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue.diagnostics.diagnosis import Finding, Kind
+from honeydue.release.history import recording
 from honeydue.release.planning.next_steps import (
     Situation,
     next_steps,
@@ -188,7 +189,7 @@ def test_a_malformed_stack_file_does_not_prevent_advice(section: str) -> None:
 def test_a_rejected_login_neither_cancels_a_rollback_nor_is_waived_by_one() -> None:
     production = after({}, B)
     failed = production.run(production.plan_rollback(), "fails").history
-    history = failed.with_results(failed_login=True, required_logins=("url",))
+    history = recording.with_results(failed, failed_login=True, required_logins=("url",))
     repair = replace(production, history=history).plan_restore("repair", history.config)
     assert repair.release.commit == "aaaaaaa"
     unverified = repair.operation.model_copy(update={"no_verify": True})

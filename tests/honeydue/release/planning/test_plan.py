@@ -14,7 +14,10 @@ from honeydue.config.operation import Deploy
 from honeydue.errors import OpsError
 from honeydue.health.requests import Counts
 from honeydue.release.drift.detection import Drift
-from honeydue.release.history.history import KEPT, Origin, Revision
+from honeydue.release.history import recording
+from honeydue.release.history.origin import Origin
+from honeydue.release.history.record import KEPT
+from honeydue.release.history.revision import Revision
 from honeydue.release.planning.dangers import DangerKind, dangers
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.plan import Plan
@@ -105,7 +108,7 @@ def test_urls_broken_by_a_failed_deploy_still_fail_its_retry() -> None:
 def test_a_rollback_uses_the_failed_deploys_counts_and_a_retry_the_lower_rate() -> None:
     bad = edited(FIRST, {"release": "badbad0"})
     failed = after({}).run(after({}).plan(bad), "fails").history
-    production = Production(failed.with_results(failures_before={"url": Counts(2, 20)}))
+    production = Production(recording.with_results(failed, failures_before={"url": Counts(2, 20)}))
     assert production.plan_rollback().failures_before({}) == {"url": Counts(2, 20)}
     for now, lower in ((Counts(9, 10), Counts(2, 20)), (Counts(0, 20), Counts(0, 20))):
         assert production.plan(bad).failures_before({"url": now}) == {"url": lower}
@@ -312,13 +315,13 @@ def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
     healthy = Counts(0, 100)
     bad = edited(FIRST, {"release": "badbad0"})
     failed = after({}).run(after({}).plan(bad), "fails halfway")
-    production = Production(failed.history.with_results(baseline={"api": healthy}))
+    production = Production(recording.with_results(failed.history, baseline={"api": healthy}))
     assert production.plan(bad).earlier_baseline("api") == healthy
     assert production.plan_rollback().earlier_baseline("api") == healthy, (
         "its migration is still applied"
     )
     assert production.plan_rollback().affects_the_schema
-    without_migration = Production(production.history.with_results(migrations=()))
+    without_migration = Production(recording.with_results(production.history, migrations=()))
     assert without_migration.plan(bad).earlier_baseline("api") == healthy
     assert without_migration.plan_rollback().earlier_baseline("api") is None
     assert not without_migration.plan_rollback().affects_the_schema

@@ -13,7 +13,8 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import ConfigMap, Pod, Secret
 
 from honeydue.errors import OpsError
-from honeydue.release.history.history import KEPT
+from honeydue.release.history import recording
+from honeydue.release.history.record import KEPT
 from honeydue.release.run.pruning import prune_cluster, prune_images, replaced_ingresses
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
@@ -142,7 +143,9 @@ def test_images_that_run_or_that_the_history_or_a_person_needs_are_kept(reposito
 
 
 def test_no_image_is_deleted_until_enough_releases_have_succeeded(repository: Path) -> None:
-    prune_images(FakeApi(), sample.settings(), history_of(KEPT).failed("a crash", "release"))
+    prune_images(
+        FakeApi(), sample.settings(), recording.failed(history_of(KEPT), "a crash", "release")
+    )
     assert tags(repository) == {OLD}
 
 

@@ -20,6 +20,7 @@ from honeydue.errors import ReleaseError
 from honeydue.health.requests import Counts
 from honeydue.health.urls import UrlCheck
 from honeydue.local.waiting import no_report
+from honeydue.release.history import recording
 from honeydue.release.planning.next_steps import Situation, next_steps
 from honeydue.release.planning.summary import render, summarize
 from honeydue.release.verification import smoke_test, streak
@@ -265,7 +266,7 @@ def test_what_a_startup_migration_broke_fails_the_rollback_and_the_backup_comes_
     rollback = production.run(bad, "fails").plan_rollback()
     assert rollback.failures_before({"url": Counts(1, 1)}) == {}
 
-    history = rollback.started({}, TIME).failed("url", "release", phase="verification")
+    history = recording.failed(rollback.started({}, TIME), "url", "release", phase="verification")
     (track,) = next_steps(Situation("prod", history))
 
     commands = [step.command for step in track.advice.steps]

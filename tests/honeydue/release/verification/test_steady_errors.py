@@ -24,6 +24,7 @@ from honeydue.health.comparison import Baseline, Trial
 from honeydue.health.requests import Counts, Request
 from honeydue.health.urls import UrlCheck
 from honeydue.local.waiting import no_report
+from honeydue.release.history import recording
 from honeydue.release.verification import canary_probe, smoke_test, streak
 from honeydue.release.verification.canary_probe import CanaryProbe
 from tests.support import sampling
@@ -149,7 +150,9 @@ def the_rollback_of_a_failed_deploy(service: Service) -> bool:
 
 def a_retry(service: Service) -> bool:
     """The first attempt has replaced every pod, so the second measures the new errors."""
-    history = _after_a_failed_deploy().history.with_results(failures_before=service.measure())
+    history = recording.with_results(
+        _after_a_failed_deploy().history, failures_before=service.measure()
+    )
     service.pods = ["new"]
     before = Production(history).plan(NEW).failures_before(service.measure())
     return service.rejects(before, has_a_canary=False)
