@@ -176,8 +176,8 @@ def _release(
         if no_rollback:
             raise
         _wait_for(cluster, clock, error)
-        earlier = observed.history.unfinished_deploys
-        if len(draft.history().unfinished_deploys) <= len(earlier):
+        earlier = observed.history.attempts_since_deployed
+        if len(draft.history().attempts_since_deployed) <= len(earlier):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)

@@ -22,7 +22,7 @@ from ops.pulumi.stack import Stack
 def databases_in_use(history: History) -> dict[str, str]:
     """Return each database that the services may be using, with the evidence for that."""
     found = {run.database: f"which {run} uses" for run in history.live}
-    for run in history.unfinished_deploys:
+    for run in history.attempts_since_deployed:
         if run.has_started:
             found.setdefault(run.database, f"which the unfinished {run} may use")
     if progress := history.unfinished_switch:

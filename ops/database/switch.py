@@ -157,7 +157,7 @@ def _check_images(draft: Stack, plan: Plan) -> None:
 
 def _consequences(draft: Stack, plan: Plan, progress: Progress) -> Iterator[Line]:
     yield "downtime", "every service but Redis will be stopped, usually for a few minutes"
-    used = {run.database for run in (*plan.history.live, *plan.history.unfinished_deploys)}
+    used = {run.database for run in (*plan.history.live, *plan.history.attempts_since_deployed)}
     for database in sorted(used - {progress.database}):
         yield "data", f"later writes will stay in {database}, which will be kept"
     if downtime.has_own_redis(draft.connect()) or downtime.managed_redis(plan.settings):

@@ -46,7 +46,7 @@ def require_no_running_command(stack: Stack, *, break_lock: bool, is_urgent: boo
     """
     stack.connect()
     was_locked = break_cluster_lock(stack, force=break_lock)
-    is_unfinished = stack.history().unfinished_deploys or stack.backend.state().pending
+    is_unfinished = stack.history().attempts_since_deployed or stack.backend.state().pending
     if break_lock or was_locked or is_unfinished:
         break_pulumi_lock(stack, force=break_lock)
         stack.backend.clear_cache()  # Another Pulumi update may have finished in the meantime.

@@ -388,7 +388,9 @@ def _drifts_to_report(snapshot: Snapshot) -> list[Drift]:
         return []
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
-    for release in history.releases_of(history.unfinished_deploys):  # It deletes replaced routes.
+    for release in history.releases_of(
+        history.attempts_since_deployed
+    ):  # It deletes replaced routes.
         drifts = [drift for drift in drifts if drift.missing_route in ("", *release.routes)]
     if history.unfinished_switch:
         return [drift for drift in drifts if not drift.is_stopped]

@@ -32,7 +32,7 @@ class Switching(World):
         before = self.history
         result = super().run(line, clone)
         self.accidents = []
-        if line == "ops rollback" and not (result.code or before.unfinished_deploys):
+        if line == "ops rollback" and not (result.code or before.attempts_since_deployed):
             assert self.history.deployed_release != before.deployed_release, "32"
         if result.code == 1 and self.has_servers and not self.is_a_trial:
             try_the_advice(self, result.text)

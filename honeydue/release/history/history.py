@@ -53,9 +53,9 @@ class History(Record):
         """
         if not self.deployed:
             return False
-        if any(run.on_stale_state for run in self.unfinished_deploys):
+        if any(run.on_stale_state for run in self.attempts_since_deployed):
             return True
-        started = (run.number for run in self.unfinished_deploys if run.has_started)
+        started = (run.number for run in self.attempts_since_deployed if run.has_started)
         is_known = self.newest_in_cluster in started
         return self.newest_in_cluster > self.deployed.number and not is_known
 
@@ -83,7 +83,7 @@ class History(Record):
         )
 
     @property
-    def unfinished_deploys(self) -> list[Revision]:
+    def attempts_since_deployed(self) -> list[Revision]:
         """The deploys and rollbacks since the last successful one: failed, killed or running."""
         since = self.deployed.number if self.deployed else 0
         return [
@@ -92,16 +92,16 @@ class History(Record):
 
     @property
     def unfinished_runs(self) -> list[Revision]:
-        """The runs of any kind since the last complete one. They include `unfinished_deploys`."""
+        """`attempts_since_deployed`, and the runs of other kinds since the last complete one."""
         complete = (run for run in reversed(self.revisions) if run.has_succeeded)
         since = next((run.number for run in complete if run.action != "targeted"), 0)
         later = [run for run in self.revisions if run.number > since and not run.has_succeeded]
-        return [*(run for run in self.unfinished_deploys if run.number < since), *later]
+        return [*(run for run in self.attempts_since_deployed if run.number < since), *later]
 
     @property
     def unfinished_switch(self) -> Progress | None:
         """The cluster's record of a switch. Without one, the last switch among unfinished runs."""
-        runs = [run for run in self.unfinished_deploys if run.action == "switch"]
+        runs = [run for run in self.attempts_since_deployed if run.action == "switch"]
         if self.switch_record or not runs:
             return self.switch_record
         run = runs[-1]
@@ -136,7 +136,7 @@ class History(Record):
         return last if last and last.action == "rebuild" and last.cause != "release" else None
 
     @property
-    def unfinished_besides_rebuild(self) -> list[Revision]:
+    def runs_to_recover_from(self) -> list[Revision]:
         """`unfinished_runs`, without the rebuilds that `ops rebuild` will resume."""
         if not self.interrupted_rebuild:
             return self.unfinished_runs
@@ -161,7 +161,7 @@ class History(Record):
         # Version 3.4 could start a rollback across a switch, which can no longer be resumed.
         rollbacks = (
             run
-            for run in reversed(self.unfinished_deploys)
+            for run in reversed(self.attempts_since_deployed)
             if run.action == "rollback" and not self.switch_away_from(run.database)
         )
         # A rejected login may be the token's fault, so it does not cancel the operator's choice.
@@ -177,7 +177,7 @@ class History(Record):
         """The revisions whose settings production may be using."""
         return [
             *self.restorable[-1:],
-            *(revision for revision in self.unfinished_deploys if revision.went_live),
+            *(revision for revision in self.attempts_since_deployed if revision.went_live),
         ]
 
     @property
@@ -200,7 +200,7 @@ class History(Record):
     @property
     def required_logins(self) -> set[str]:
         """The URLs that accepted the login before an unfinished deploy that may have broken it."""
-        started = [run for run in self.unfinished_deploys if run.has_started]
+        started = [run for run in self.attempts_since_deployed if run.has_started]
         return {url for run in started for url in run.required_logins}
 
     @property

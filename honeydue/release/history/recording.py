@@ -53,13 +53,13 @@ def with_release(history: History, release: Release) -> History:
 
 def with_live(history: History, numbers: Collection[int]) -> History:
     """Set `went_live` on the unfinished deploys with these revision numbers."""
-    unfinished = {revision.number for revision in history.unfinished_deploys}
+    unfinished = {revision.number for revision in history.attempts_since_deployed}
     return _updated(history, unfinished.intersection(numbers), went_live=True)
 
 
 def with_rolled_out(history: History, revisions: Mapping[str, int]) -> History:
     """Make each unfinished deploy list the services that are at its revision number."""
-    for run in history.unfinished_deploys:
+    for run in history.attempts_since_deployed:
         names = {*run.rolled_out, *(name for name in revisions if revisions[name] == run.number)}
         history = _updated(history, [run.number], rolled_out=tuple(sorted(names)))
     return history
@@ -95,7 +95,7 @@ def _updated(history: History, numbers: Collection[int], **fields: Any) -> Histo
 def _without_old_releases(history: History) -> History:
     """Keep the last KEPT successful releases, and the failed ones since then that may have run."""
     successful = set()
-    unfinished = {revision.release for revision in history.unfinished_deploys}
+    unfinished = {revision.release for revision in history.attempts_since_deployed}
     for revision in reversed(history.revisions):
         if revision.went_live:
             unfinished.add(revision.release)

@@ -298,7 +298,7 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     `suspend`, and the restore will start the service again.
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
-    for revision in plan.history.unfinished_deploys:
+    for revision in plan.history.attempts_since_deployed:
         names = sorted(set(revision.reverted) - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(
@@ -334,9 +334,9 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _rebuild_from_file(plan: Plan) -> Iterator[Danger]:
-    if not plan.history.unfinished_deploys:
+    if not plan.history.attempts_since_deployed:
         return
-    last = plan.history.unfinished_deploys[-1]
+    last = plan.history.attempts_since_deployed[-1]
     settings = plan.history.release_of(last).settings
     is_from_file = last.action == "rebuild" and not last.rollback_to
     if is_from_file and changes.difference(settings, plan.release.settings):
@@ -357,7 +357,7 @@ def _applied_without_a_rollout(plan: Plan) -> Iterator[Danger]:
         name for service in plan.settings.services.values() for name in service.middleware_secrets
     }
     passwords = tuple(f"{SECRETS}.{name}" for name in names)
-    for revision in plan.history.unfinished_deploys:
+    for revision in plan.history.attempts_since_deployed:
         yield from _returning_secrets(plan, revision, passwords)
 
 

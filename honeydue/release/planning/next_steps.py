@@ -124,8 +124,8 @@ def unfinished_revisions(situation: Situation) -> Iterator[Finding]:
             yield _unfinished(rebuild, Kind.SERVER)
         else:
             yield _unfinished(rebuild, Kind.NODE, WAIT_FOR_HETZNER)
-    if history.unfinished_besides_rebuild:
-        yield _unfinished(history.unfinished_besides_rebuild[-1], Kind.UNFINISHED)
+    if history.runs_to_recover_from:
+        yield _unfinished(history.runs_to_recover_from[-1], Kind.UNFINISHED)
 
 
 def _unfinished(run: Revision, kind: Kind, fix: str = "") -> Finding:
@@ -178,7 +178,7 @@ def _is_dependency(situation: Situation, finding: Finding) -> bool:
     ):
         return True
     called = {"traefik"} | _called_services(situation)
-    return name in called and not _replaces_pods(history, history.unfinished_deploys, name)
+    return name in called and not _replaces_pods(history, history.attempts_since_deployed, name)
 
 
 def _may_have_drifted(situation: Situation, service: str) -> bool:
@@ -244,7 +244,9 @@ def _during_a_switch(history: History, progress: Progress) -> Advice:
 
 def _switch_back(history: History, progress: Progress) -> Switch:
     deployed = history.restorable[-1]
-    has_run = any(run.action == "switch" and run.has_started for run in history.unfinished_deploys)
+    has_run = any(
+        run.action == "switch" and run.has_started for run in history.attempts_since_deployed
+    )
     keep_redis = progress.switch.keep_redis or not has_run
     back = history.switch_to(history.release_of(deployed), str(deployed.number))
     return back.model_copy(update={"keep_redis": keep_redis})
@@ -293,12 +295,12 @@ def _service(situation: Situation, finding: Finding) -> Advice:
     own = Step(f"to fix {finding.about}", finding.fix or suggest.ops(f"logs {finding.service}"))
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
     # If the finding has a change, its fix is a deploy.
-    if history.unfinished_besides_rebuild and finding.change is None:
+    if history.runs_to_recover_from and finding.change is None:
         recovery = _recovery(situation)  # It may need no decision once the service works.
         if recovery.is_decision:
             return advice
         return replace(advice, steps=[*advice.steps, *recovery.steps])
-    if finding.kind is Kind.RELEASE and history.unfinished_deploys:
+    if finding.kind is Kind.RELEASE and history.attempts_since_deployed:
         return _recovery(situation)
     if finding.kind is Kind.RELEASE and (previous := _before_the_cause(situation, finding.service)):
         rollback = Restore(action="rollback", revision=previous.number)
@@ -365,7 +367,7 @@ def _before_the_cause(situation: Situation, service: str) -> Revision | None:
 def _recovery(situation: Situation) -> Advice:
     """Advise on how to get back to the intended release after an unfinished run, or drift."""
     history = situation.history
-    action: RestoreAction = "rollback" if history.unfinished_deploys else "repair"
+    action: RestoreAction = "rollback" if history.attempts_since_deployed else "repair"
     if not (intended := restore.intended(history, action)):
         return _first_deploy(history)
     if failed := _failed_restore(history):
@@ -376,8 +378,8 @@ def _recovery(situation: Situation) -> Advice:
         command = restore.rollback_command(history, intended)
     advice = _restore(situation, intended, purpose, command)
     steps = list(advice.steps)
-    if history.unfinished_deploys:
-        last = history.unfinished_deploys[-1]
+    if history.attempts_since_deployed:
+        last = history.attempts_since_deployed[-1]
         if not last.rollback_to and last.cause != "release":
             steps.append(Step(f"or rerun the {last.action} to resume it"))
     if sum(bool(run.rollback_to) for run in history.unfinished_runs) > 1:
@@ -513,7 +515,7 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
     history, live = plan.history, plan.history.live[-1]
     assert plan.target
     # If a finished deploy changed only settings, the faulty code may be older.
-    older = [] if history.unfinished_deploys else restore.earlier(history, plan.target)
+    older = [] if history.attempts_since_deployed else restore.earlier(history, plan.target)
     target = next(
         (revision for revision in (plan.target, *older) if revision.images != live.images), None
     )
@@ -625,7 +627,8 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
     others = [intended]
     # If a failed deploy has broken the restored release, an even older one is no remedy.
     is_broken_by_a_deploy = failed.phase == "verification" and any(
-        run.images != target.images and not run.rollback_to for run in history.unfinished_deploys
+        run.images != target.images and not run.rollback_to
+        for run in history.attempts_since_deployed
     )
     if not (migrations or is_broken_by_a_deploy):
         others += restore.earlier(history, target)
@@ -657,7 +660,7 @@ def _rollback(situation: Situation, target: Revision, purpose: str) -> Iterator[
 def _migrated_release(situation: Situation, failed: Revision) -> Iterator[Step]:
     """Offer the failed deploy that migrated, if only a service other than the broken one failed."""
     history = situation.history
-    migrated = [run for run in history.unfinished_deploys if run.migrations and run.went_live]
+    migrated = [run for run in history.attempts_since_deployed if run.migrations and run.went_live]
     if not migrated:
         return
     revision = migrated[-1]

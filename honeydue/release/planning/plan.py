@@ -62,7 +62,7 @@ class Plan:
     def is_switch_in_place(self) -> bool:
         """True if this is a switch to the database in use, whose data may have been restored."""
         history = self.history
-        used = (history.deployed, history.unfinished_switch, *history.unfinished_deploys)
+        used = (history.deployed, history.unfinished_switch, *history.attempts_since_deployed)
         return self.is_switch and {run.database for run in used if run} == {self.release.database}
 
     @property
@@ -108,7 +108,7 @@ class Plan:
         """
         if self.is_switch or self.history.unfinished_switch:
             return True
-        return self.changes_the_release or bool(self.history.unfinished_deploys)
+        return self.changes_the_release or bool(self.history.attempts_since_deployed)
 
     @cached_property
     def deployed_services(self) -> Services:
@@ -117,7 +117,7 @@ class Plan:
     @cached_property
     def _running(self) -> list[Release]:
         """The releases that may be running: those of unfinished deploys, then the deployed one."""
-        return self.history.releases_of([*self.history.unfinished_deploys, *self.history.live])
+        return self.history.releases_of([*self.history.attempts_since_deployed, *self.history.live])
 
     @cached_property
     def changes(self) -> dict[str, tuple[Any, Any]]:
@@ -147,7 +147,7 @@ class Plan:
     @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""
-        running = [*self.history.unfinished_deploys, *self.history.live]
+        running = [*self.history.attempts_since_deployed, *self.history.live]
         return self._with_other_pods(self.release, self.templates, running)
 
     @cached_property
@@ -294,7 +294,7 @@ class Plan:
         """
         if self.migrations:
             return True
-        return any(revision.migrations for revision in self.history.unfinished_deploys)
+        return any(revision.migrations for revision in self.history.attempts_since_deployed)
 
     @property
     def affected_services(self) -> list[str]:
@@ -312,7 +312,7 @@ class Plan:
 
         What a failed deploy broke is never among them, for a retry or for a restore.
         """
-        started = [run for run in self.history.unfinished_deploys if run.has_started]
+        started = [run for run in self.history.attempts_since_deployed if run.has_started]
         if not started:
             return dict(now)
         first = started[0].measurement
@@ -340,7 +340,7 @@ class Plan:
         That deploy ran a migration, or it replaced pods and this run deploys a new release. The
         current failures would then make a bad release look normal.
         """
-        for revision in self.history.unfinished_deploys:
+        for revision in self.history.attempts_since_deployed:
             if revision.migrations or (revision.went_live and self._is_new_release):
                 return revision.baseline.get(name, Counts())
         return None

@@ -60,7 +60,7 @@ def choose_rollback(
     if wanted or not history.unfinished_runs:
         target = _find(history, wanted) if wanted else _previous(history)
         operation = Restore(action="rollback", revision=target.number)
-    elif not any(map(_may_have_changed_the_release, history.unfinished_deploys)):
+    elif not any(map(_may_have_changed_the_release, history.attempts_since_deployed)):
         raise AmbiguousRollbackError(history.unfinished_runs[-1])
     if code_only and not operation.settings_from:
         return operation.model_copy(update={"settings_from": history.live[-1].number})

@@ -53,11 +53,11 @@ def summarize(plan: Plan) -> list[Line]:
     ]
     if target := plan.target or _returns_to(plan):
         lines += _restore(plan, target)
-    if text := plan.redis_shrinkage(plan.history.unfinished_deploys):
+    if text := plan.redis_shrinkage(plan.history.attempts_since_deployed):
         lines.append((Label.REDIS, text))
     if plan.reverts_drift:
         lines += _drift(plan)
-    for revision in plan.history.unfinished_deploys[-3:]:
+    for revision in plan.history.attempts_since_deployed[-3:]:
         state = "failed" if revision.has_failed else "did not finish"
         if revision.went_live:
             state += ", and is partly live"

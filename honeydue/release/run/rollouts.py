@@ -187,4 +187,4 @@ class Rollouts:
         now, verified = rollout.identity(live), history.rollouts.get(name, [])
         if now[:2] != rollout.declared_identity(self._run.previous, name):
             return True
-        return now != verified if history.unfinished_deploys else now[:2] != verified[:2]
+        return now != verified if history.attempts_since_deployed else now[:2] != verified[:2]

@@ -396,7 +396,7 @@ def test_a_retry_is_compared_with_the_deployed_release_too() -> None:
 
 
 def test_a_rerun_resumes_a_first_deploy_and_an_infrastructure_change() -> None:
-    assert Production().run(Production().plan(FIRST), "fails").history.unfinished_deploys
+    assert Production().run(Production().plan(FIRST), "fails").history.attempts_since_deployed
     config = edited(FIRST, {"dns.ssl": "full"})
     assert after({}).run(after({}).plan(config), "is killed").plan(config).has_revision
     assert len(after({}).plan(config).targeted(TIME).revisions) == 2

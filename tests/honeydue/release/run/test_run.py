@@ -106,7 +106,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     changed = set(history.revisions[1].changed)
     assert {"environment.EMAIL_PORT", "release", "services.api.preDeploy"} <= changed
     assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
-    assert not history.unfinished_deploys
+    assert not history.attempts_since_deployed
     assert "admin is paused" in cluster.timeline
     assert_that_a_kill_after_any_checkpoint_loses_no_revision(recording)
 
