@@ -22,9 +22,9 @@ from pulumi_kubernetes.rbac import v1 as rbac
 from honeydue import health, suggest
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
+from honeydue.application.annotations import SKIP_AWAIT
 from honeydue.application.network_rules import heartbeat_policy
 from honeydue.application.redis_manifests import REDIS
-from honeydue.application.rollout import SKIP_AWAIT
 from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE, SYSTEM
 from honeydue.config import versions
 from honeydue.config.hashing import content_hash

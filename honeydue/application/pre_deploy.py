@@ -12,7 +12,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue import suggest
 from honeydue.application import job_runs
-from honeydue.application.rollout import SPEC_HASH
+from honeydue.application.annotations import SPEC_HASH
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from honeydue.application.rollout import CHANGED_BY
+from honeydue.application.annotations import CHANGED_BY
 from honeydue.clients.kubernetes.objects import Object, annotation, filled, in_app_namespace, label
 from honeydue.config.models import preset
 from honeydue.diagnostics.diagnosis import Finding, Kind

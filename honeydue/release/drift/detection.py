@@ -25,7 +25,7 @@ from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
 from honeydue import suggest
-from honeydue.application.rollout import SPEC_HASH
+from honeydue.application.annotations import SPEC_HASH
 from honeydue.clients.kubernetes.client import (
     APPLY,
     CLIENT_NAME,

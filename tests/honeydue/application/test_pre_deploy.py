@@ -10,7 +10,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Secret
 
 from honeydue.application import job_runs, pre_deploy
-from honeydue.application.rollout import SPEC_HASH
+from honeydue.application.annotations import SPEC_HASH
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.client import NAME, Manifest
 from honeydue.config.models import services

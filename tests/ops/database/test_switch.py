@@ -9,7 +9,7 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 
-from honeydue.application.rollout import CHANGED_BY
+from honeydue.application.annotations import CHANGED_BY
 from honeydue.errors import OpsError
 from honeydue.images.request import BuildRequest
 from honeydue.kubernetes.manifests import labels

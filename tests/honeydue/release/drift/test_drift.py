@@ -12,7 +12,7 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Service
 
-from honeydue.application.rollout import SPEC_HASH
+from honeydue.application.annotations import SPEC_HASH
 from honeydue.clients.kubernetes.client import name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import metadata

@@ -1,0 +1,57 @@
+"""The annotations by which a deploy recognizes a workload, and what it has declared for it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import pulumi
+
+from honeydue.clients.kubernetes.client import name_in
+from honeydue.clients.pulumi.state import State
+from honeydue.config.hashing import content_hash
+from honeydue.health.pods import DECLARED
+
+SPEC_HASH: Final = "honeydue.com/spec-hash"
+"""The annotation that holds the hash of a workload's declared spec."""
+CHANGED_BY: Final = "honeydue.com/revision"
+"""The annotation with the release history's number for the deploy that last changed a workload.
+"""
+SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
+
+After = Sequence[pulumi.Input[pulumi.Resource]]
+"""The value of a `depends_on`."""
+
+
+def workload_annotations(spec: Mapping[str, Any], **declared: int) -> dict[str, pulumi.Input[str]]:
+    """Return a workload's annotations: `SPEC_HASH`, `DECLARED` and `pulumi.com/skipAwait`."""
+    resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
+    digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
+
+    def with_images(known: Any) -> str:
+        containers = known.get("template", known)["spec"]["containers"]
+        images = {container["name"]: container.get("image") for container in containers}
+        return json.dumps({**declared, "images": images})
+
+    return {**SKIP_AWAIT, SPEC_HASH: digest, DECLARED: resolved.apply(with_images)}
+
+
+def revision_annotation(
+    previous: State, name: str, spec_hash: pulumi.Input[str], revision: int | None
+) -> Mapping[str, pulumi.Input[str]]:
+    """Return a workload's `CHANGED_BY`. `revision` is None if this run deploys no release."""
+    old = declared_metadata(previous, name).get("annotations", {})
+    if revision is None:
+        return {CHANGED_BY: old[CHANGED_BY]} if CHANGED_BY in old else {}
+
+    def number(new_hash: str) -> str:
+        return str(old.get(CHANGED_BY, 0) if new_hash == old.get(SPEC_HASH) else revision)
+
+    return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
+
+
+def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
+    """Return a workload's metadata from Pulumi's state before this run. Empty if it is new."""
+    workloads = [*previous.of_type(":Deployment"), *previous.of_type(":CronJob")]
+    return next((item["metadata"] for item in workloads if name_in(item) == name), {})
