@@ -16,7 +16,6 @@ from typing import Annotated
 import typer
 
 from honeydue import suggest
-from honeydue.application import database_runs
 from honeydue.application.database_jobs import libpq_variables
 from honeydue.config.changes import DIRECT_HOST
 from honeydue.config.models.settings import Settings
@@ -24,6 +23,7 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.durations import ago
 from honeydue.release.history.switch import Switch
+from honeydue.release.workloads import database_runs
 from ops.cluster.one_off import run_once
 from ops.database.evidence import show_how_to_switch
 from ops.database.in_use import choose_database, databases_in_use

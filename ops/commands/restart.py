@@ -9,11 +9,11 @@ import typer
 from lightkube.resources.apps_v1 import Deployment
 
 from honeydue import suggest
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError
+from honeydue.release.workloads import rollout
 from ops.cluster.lock import acquire_lock, break_locks
 from ops.options import BreakLock, StackOption
 from ops.runner import Commands

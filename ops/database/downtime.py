@@ -12,7 +12,6 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Node, Pod
 
 from honeydue import suggest
-from honeydue.application import rollout
 from honeydue.application.pods import PRE_STOP_SECONDS
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, path
@@ -38,6 +37,7 @@ from honeydue.local.waiting import Report, wait_until
 from honeydue.release.history.switch import Switch
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.run.old_workloads import OURS
+from honeydue.release.workloads import rollout
 from ops.cluster.kubectl import kubectl
 from ops.terminal import confirmed
 

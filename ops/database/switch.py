@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from textwrap import indent
 
 from honeydue import suggest
-from honeydue.application import database_runs
 from honeydue.clients import registry
 from honeydue.config.changes import IMAGES
 from honeydue.config.models.services import prebuilt_images
@@ -21,6 +20,7 @@ from honeydue.release.history.switch import Progress, Switch
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line, render
+from honeydue.release.workloads import database_runs
 from ops.cluster.observed import Observed
 from ops.database import downtime, psql, target
 from ops.pulumi.stack import Stack

@@ -13,7 +13,6 @@ from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import ALL_NAMESPACES
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.kubernetes.lock import Operation, current
@@ -29,6 +28,7 @@ from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
 from honeydue.release.run.inspection import Inspection
 from honeydue.release.verification import smoke_test
+from honeydue.release.workloads import rollout
 from ops.cluster import old_cluster
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
 from ops.cluster.survey import Survey, take_survey

@@ -16,7 +16,6 @@ from lightkube.resources.batch_v1 import CronJob
 
 from honeydue import suggest
 from honeydue.application.database_jobs import restic_variables
-from honeydue.application.database_runs import BOOK
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import created, filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS
@@ -25,6 +24,7 @@ from honeydue.errors import OpsError, UnreachableError
 from honeydue.local.durations import ago
 from honeydue.local.processes import run
 from honeydue.local.waiting import waiting_for
+from honeydue.release.workloads.database_runs import BOOK
 from ops.pulumi.stack import Stack
 
 TIMEOUT_SECONDS: Final = 20  # for restic to list the snapshots

@@ -8,8 +8,8 @@ from typing import Final
 from tests.support.operator import FAST_SETUP, Operator
 
 SHORT_WAITS: Final = {
-    "honeydue.application.rollout.FAILURE_SECONDS": 6,
-    "honeydue.application.rollout.DIAGNOSIS_SECONDS": 1,
+    "honeydue.release.workloads.rollout.FAILURE_SECONDS": 6,
+    "honeydue.release.workloads.rollout.DIAGNOSIS_SECONDS": 1,
     "honeydue.application.workloads.WORKER_READY_SECONDS": 3,
     "honeydue.local.waiting.POLL_SECONDS": 1,
 }

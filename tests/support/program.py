@@ -19,7 +19,6 @@ import httpx
 import pytest
 from lightkube.resources.networking_v1 import Ingress
 
-from honeydue.application import job_runs, rollout
 from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
 from honeydue.clients.kubernetes.client import Manifest
 from honeydue.clients.pulumi.state import State
@@ -28,6 +27,7 @@ from honeydue.kubernetes import access, chart_job
 from honeydue.release.run import inspection, rollouts
 from honeydue.release.run.inputs import Request
 from honeydue.release.verification import canary, observation, smoke_test
+from honeydue.release.workloads import job_runs, rollout
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY

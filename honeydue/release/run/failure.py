@@ -10,7 +10,6 @@ from typing import Final
 from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError, PlatformError, UnreachableError
@@ -19,6 +18,7 @@ from honeydue.release.run.recorder import Recorder
 from honeydue.release.run.rollouts import Rollouts
 from honeydue.release.run.run import Run
 from honeydue.release.verification.canary import warning_of_canaries
+from honeydue.release.workloads import rollout
 
 FAILOVER_TIME: Final = timedelta(minutes=5)
 """For how long a dead node can make good pods fail, for example because it ran Redis."""

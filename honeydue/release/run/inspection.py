@@ -12,7 +12,6 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
-from honeydue.application import rollout
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
 from honeydue.clients.kubernetes.objects import filled, is_true, name_of
@@ -22,6 +21,7 @@ from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection, revert
 from honeydue.release.history import recording, switch
 from honeydue.release.history.history import History
+from honeydue.release.workloads import rollout
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,6 @@ from lightkube.resources.batch_v1 import CronJob, CronJobStatus
 from lightkube.resources.core_v1 import Node, Pod
 
 from honeydue import suggest
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, Manifest, name_in
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import (
@@ -38,6 +37,7 @@ from honeydue.config.models import order
 from honeydue.config.models.services import RUN, Service, Services
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until
+from honeydue.release.workloads import rollout
 
 JOB_SECONDS: Final = 600
 """How long a deploy waits for an old pod to exit, in addition to the pod's grace period."""

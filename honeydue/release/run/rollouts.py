@@ -7,7 +7,6 @@ from collections.abc import Collection
 
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue.application import rollout
 from honeydue.application.stages import Stage
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
@@ -18,6 +17,7 @@ from honeydue.release.run.announcement import progress
 from honeydue.release.run.drift_reverter import DriftReverter
 from honeydue.release.run.run import Declared, Run
 from honeydue.release.verification.observation import Verification
+from honeydue.release.workloads import rollout
 
 
 class Rollouts:

@@ -11,7 +11,6 @@ import pulumi
 from lightkube.resources.networking_v1 import Ingress
 
 from honeydue import suggest
-from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.application.stages import Stage
 from honeydue.clients.kubernetes import jobs
@@ -39,6 +38,7 @@ from honeydue.release.run.rollouts import Rollouts
 from honeydue.release.run.run import Declared, Run
 from honeydue.release.verification import evidence, smoke_test, streak
 from honeydue.release.verification.observation import Verification
+from honeydue.release.workloads import database_runs, pre_deploy, rollout
 
 
 def require_replaceable_pods(run: Run) -> None:

@@ -14,7 +14,6 @@ import pulumi
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import CLIENT_NAME, JSON_PATCH, NAME, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, is_true, metadata, name_of, status_of
@@ -29,6 +28,7 @@ from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from honeydue.release.verification import evidence, smoke_test
 from honeydue.release.verification.canary_probe import CanaryProbe, Failure
+from honeydue.release.workloads import rollout
 
 POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5

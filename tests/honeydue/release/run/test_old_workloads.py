@@ -14,7 +14,6 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, CronJobStatus, Job
 from lightkube.resources.core_v1 import Namespace, Node, Pod
 
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE, path
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, label
@@ -24,6 +23,7 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
 from honeydue.local.waiting import no_report
 from honeydue.release.run import old_workloads
+from honeydue.release.workloads import rollout
 from tests.support.cluster_objects import until
 
 pytestmark = pytest.mark.gate

@@ -12,7 +12,6 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAMESPACE, Manifest
 from honeydue.config.loading import service_parsing
 from honeydue.config.models.services import Services
@@ -20,6 +19,7 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
 from honeydue.local.waiting import no_report
 from honeydue.release.run import old_workloads
+from honeydue.release.workloads import rollout
 from tests.support.fake_api import FakeApi
 from tests.support.sample import FOREIGN
 

@@ -8,11 +8,11 @@ import pytest
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Secret
 
-from honeydue.application import database_runs, job_runs
 from honeydue.clients.kubernetes.client import NAME, Manifest
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.waiting import no_report
+from honeydue.release.workloads import database_runs, job_runs
 from tests.support import sample
 from tests.support.fake_api import FakeApi, finish
 

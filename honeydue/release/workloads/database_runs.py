@@ -15,7 +15,6 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Pod, Secret
 
 from honeydue import suggest
-from honeydue.application import job_runs
 from honeydue.application.database_jobs import job_credentials
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
@@ -26,6 +25,7 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import Report
+from honeydue.release.workloads import job_runs
 
 BOOK: Final = "docs/book/14-backups-and-restores.md"
 START_SECONDS: Final = 120

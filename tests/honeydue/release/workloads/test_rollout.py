@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 
-from honeydue.application import rollout
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.errors import OpsError, ReleaseError
 from honeydue.local.waiting import no_report
+from honeydue.release.workloads import rollout
 from tests.support.fake_api import FakeApi
 from tests.support.fake_rollout import LOG, PROBE, FakeRollout
 

@@ -8,8 +8,8 @@ from unittest import mock
 import pytest
 from lightkube.resources.batch_v1 import Job
 
-from honeydue.application import job_runs
 from honeydue.errors import OpsError
+from honeydue.release.workloads import job_runs
 from tests.support.fake_cluster import FakeCluster, pod
 
 NO_IMAGE = {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}}

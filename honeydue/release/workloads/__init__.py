@@ -1,0 +1,1 @@
+"""Waits for rollouts, and runs Jobs. `honeydue.application` only declares them."""
