@@ -24,7 +24,7 @@ from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.application.annotations import SKIP_AWAIT
 from honeydue.application.network_rules import heartbeat_policy
-from honeydue.application.redis_manifests import REDIS
+from honeydue.application.redis.manifests import REDIS
 from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE, SYSTEM
 from honeydue.config import versions
 from honeydue.config.hashing import content_hash

@@ -19,7 +19,7 @@ from typing import Final
 from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
 from pulumi_kubernetes.networking import v1 as networking
 
-from honeydue.application.redis_manifests import REDIS
+from honeydue.application.redis.manifests import REDIS
 from honeydue.clients.kubernetes.client import HEARTBEAT, NAME, NAMESPACE
 from honeydue.config import networks
 from honeydue.config.hashing import content_hash

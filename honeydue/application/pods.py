@@ -15,7 +15,7 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pydantic.alias_generators import to_snake
 
-from honeydue.application.redis_manifests import REDIS
+from honeydue.application.redis.manifests import REDIS
 from honeydue.clients.kubernetes.client import DEFAULT_CONTAINER, NAME, PULL_SECRET
 from honeydue.config.models.database import CA_PATH
 from honeydue.config.models.services import Service

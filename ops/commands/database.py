@@ -1,7 +1,7 @@
 """`ops database`: opens psql, manages database backups, and switches to a restored database.
 
 Backups are listed locally with restic. Jobs in the cluster create and restore them
-(honeydue/application/database_jobs.py), so user data never reaches this machine. A Job keeps
+(honeydue/application/database/jobs.py), so user data never reaches this machine. A Job keeps
 running if the command is killed, and rerunning the command waits for that Job.
 """
 
@@ -16,7 +16,7 @@ from typing import Annotated
 import typer
 
 from honeydue import suggest
-from honeydue.application.database_jobs import libpq_variables
+from honeydue.application.database.jobs import libpq_variables
 from honeydue.config.changes import DIRECT_HOST
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError

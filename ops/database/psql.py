@@ -9,7 +9,7 @@ from lightkube.models.core_v1 import PodSpec
 from pydantic.alias_generators import to_camel
 
 from honeydue import suggest
-from honeydue.application.database_jobs import USER, libpq_variables
+from honeydue.application.database.jobs import USER, libpq_variables
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.models.database import PARTS
 from honeydue.config.models.settings import Settings

@@ -16,7 +16,7 @@ from typing import Any, Final
 from lightkube.resources.core_v1 import Pod, Service
 
 from honeydue import health, suggest
-from honeydue.application.redis_manifests import REDIS
+from honeydue.application.redis.manifests import REDIS
 from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.kubernetes.objects import (

@@ -15,7 +15,7 @@ import httpx
 from lightkube.resources.batch_v1 import CronJob
 
 from honeydue import suggest
-from honeydue.application.database_jobs import restic_variables
+from honeydue.application.database.jobs import restic_variables
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.kubernetes.objects import created, filled
 from honeydue.config.timeouts import OPTIONAL_SECONDS

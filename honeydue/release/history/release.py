@@ -9,7 +9,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from honeydue.application.pods import PodConfiguration, pod_template, text_files
-from honeydue.application.redis_manifests import redis_deployment, redis_files
+from honeydue.application.redis.manifests import redis_deployment, redis_files
 from honeydue.config import changes, release_settings
 from honeydue.config.commits import is_same
 from honeydue.config.hashing import content_hash

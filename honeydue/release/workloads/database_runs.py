@@ -1,4 +1,4 @@
-"""Runs a backup, verification or restore job on demand. database_jobs.py declares the jobs."""
+"""Runs a backup, verification or restore job on demand. database/jobs.py declares the jobs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Pod, Secret
 
 from honeydue import suggest
-from honeydue.application.database_jobs import job_credentials
+from honeydue.application.database.jobs import job_credentials
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files
+from honeydue.application.redis.manifests import REDIS, redis_deployment, redis_files
 from honeydue.config.models.redis import RedisSettings
 from honeydue.config.timeouts import UPLOAD_SECONDS
 from tests.support import sample

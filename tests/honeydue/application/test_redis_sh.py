@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.application.redis_manifests import SCRIPT, redis_files
+from honeydue.application.redis.manifests import SCRIPT, redis_files
 from honeydue.config.models.redis import RedisSettings
 from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries, cache

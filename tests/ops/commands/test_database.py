@@ -15,7 +15,7 @@ from typing import Any
 import httpx2
 import pytest
 
-from honeydue.application.database_jobs import restic_variables
+from honeydue.application.database.jobs import restic_variables
 from honeydue.config.models.database import DatabaseBackups
 from honeydue.errors import OpsError
 from ops.vendors import backups

@@ -14,7 +14,7 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.annotations import SKIP_AWAIT, workload_annotations
-from honeydue.application.redis_manifests import (
+from honeydue.application.redis.manifests import (
     REDIS,
     copies_service,
     peers_service,

@@ -212,7 +212,7 @@ case $1 in
     if [ -e empty ]; then exit 0; fi
     # Exit code 10 means that there is no repository yet. The next command reports any other error.
     restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
-    restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
+    restic unlock --quiet --remove-all # this pod holds the lease (database/jobs.py)
     restic backup --quiet --json --stdin --stdin-filename=database --tag="$(cat size)" \
       --tag="purpose=${PURPOSE:-nightly}" --tag="database=$(cat source)" < database > summary
     # --keep-daily keeps only each day's last backup, which may have been taken after a mistake.

@@ -1,0 +1,1 @@
+"""The jobs that back up, verify and restore the external database."""
