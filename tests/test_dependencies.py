@@ -9,6 +9,7 @@ import ast
 import re
 import subprocess
 import sys
+from collections import Counter
 from functools import cache
 from importlib.metadata import packages_distributions
 from pathlib import Path
@@ -102,3 +103,14 @@ def test_no_test_module_is_imported() -> None:
     pattern = r"^\s*(from|import) .*\b(test_|conftest)"
     files = [*REPOSITORY.glob("tests/**/*.py"), *REPOSITORY.glob("scripts/**/*.py")]
     assert [file for file in files if re.search(pattern, file.read_text(), re.MULTILINE)] == []
+
+
+def test_a_class_name_has_one_meaning() -> None:
+    names = Counter(
+        node.name
+        for package in ("honeydue", "ops")
+        for file in (REPOSITORY / package).rglob("*.py")
+        for node in ast.parse(file.read_text()).body
+        if isinstance(node, ast.ClassDef) and not node.name.startswith("_")
+    )
+    assert [name for name in names if names[name] > 1] == []

@@ -183,7 +183,7 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
     deployments = [name for name, service in settings.services.items() if not service.schedule]
     if has_redis:
         deployments.append(REDIS.name)
-    config = monitor.Config(
+    config = monitor.MonitorConfig(
         cluster=settings.cluster.name,
         stack=settings.stack,
         nodes=[node.name for node in settings.cluster.nodes],

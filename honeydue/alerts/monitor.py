@@ -5,8 +5,8 @@ Once a minute (a "round"), it evaluates the rules in health/ and reports to Heal
     python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
 
 It runs in the official Python image, so it can import only the standard library and the files in
-`heartbeat.SOURCES`. It reads the variables CONFIG (a `Config` as JSON), URGENT_URL, WARNING_URL
-and LOGIN_HEADER. Each round logs one line of JSON, which `ops status` reads.
+`heartbeat.SOURCES`. It reads the variables CONFIG (a `MonitorConfig` as JSON), URGENT_URL,
+WARNING_URL and LOGIN_HEADER. Each round logs one line of JSON, which `ops status` reads.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _TRAEFIK_PODS: Final = f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=tra
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config:
+class MonitorConfig:
     """What to monitor, as configured by the Pulumi program."""
 
     cluster: str
@@ -117,7 +117,7 @@ class Monitor:
     `get` takes a Kubernetes API path and returns the response body.
     """
 
-    def __init__(self, config: Config, get: Callable[[str], str]) -> None:
+    def __init__(self, config: MonitorConfig, get: Callable[[str], str]) -> None:
         self._config = config
         self._get = get
         self._redis_info: dict[str, str] = {}
@@ -318,7 +318,7 @@ def check_url(
     return Problem(url, "not checked", verdict.unchecked, fix, hides=url)
 
 
-def _request(check: urls.UrlCheck) -> urls.Response:
+def _request(check: urls.UrlCheck) -> urls.UrlResponse:
     redirects = _Redirects(follows=not check.is_required)
     opener = request.build_opener(redirects, request.HTTPCookieProcessor())
     url = urls.uncached(check.url) if check.is_required else check.url
@@ -328,10 +328,12 @@ def _request(check: urls.UrlCheck) -> urls.Response:
     except HTTPError as error:
         response = error
     except (OSError, HTTPException) as error:
-        return urls.Response(first=redirects.first, last=0, error=f"no response: {_reason(error)}")
+        return urls.UrlResponse(
+            first=redirects.first, last=0, error=f"no response: {_reason(error)}"
+        )
     with response:
         body = response.read(100_000) if response.status in (403, 429) else b""
-        return urls.Response(
+        return urls.UrlResponse(
             first=redirects.first or response.status,
             last=response.status,
             host=urlsplit(redirects.target or url).hostname or "",
@@ -439,7 +441,7 @@ def ping(url: str, is_success: bool, text: str) -> str:
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # Process 1 ignores it by default.
-    config = Config(**json.loads(os.environ["CONFIG"]))
+    config = MonitorConfig(**json.loads(os.environ["CONFIG"]))
     monitor = Monitor(config, Api(Path(sys.argv[1])))
     alerts = {"urgent": Alert(), "warning": Alert()}
     heading = f"{config.cluster}, stack {config.stack}"

@@ -21,8 +21,8 @@ import httpx
 from honeydue.clients.https import HEADERS, trusted_cas
 from honeydue.health.requests import Counts
 from honeydue.health.urls import (
-    Response,
     UrlCheck,
+    UrlResponse,
     judge,
     request_headers,
     uncached,
@@ -135,9 +135,9 @@ def _request(url_check: UrlCheck) -> UrlResult:
         timed_out = isinstance(error, httpx.TimeoutException)
         result = replace(result, connected=connected, timed_out=timed_out)
         first = responses[0].status_code if responses else 0
-        seen = Response(first=first, last=0, error=_cause(error, is_redirected=bool(responses)))
+        seen = UrlResponse(first=first, last=0, error=_cause(error, is_redirected=bool(responses)))
     else:
-        seen = Response(
+        seen = UrlResponse(
             first=responses[0].status_code,
             last=response.status_code,
             host=(response.next_request or response.request).url.host,

@@ -15,8 +15,8 @@ from typing import Final, Literal
 from honeydue.health.requests import (
     ENOUGH_REQUESTS,
     Counts,
-    Outcome,
     Request,
+    RequestOutcome,
     users_get_errors,
     without_the_worst_client,
 )
@@ -35,7 +35,7 @@ OVERTIME_SECONDS: Final = 30
 """How long past `honeydue:verifySeconds` a canary may run while its result is unclear."""
 _ASSETS: Final = (".js", ".mjs", ".css", ".map")
 
-Regression = Outcome | Literal["missing"]
+Regression = RequestOutcome | Literal["missing"]
 """What a release has more of. `missing` requests have not ended, or went to other pods."""
 
 
@@ -171,7 +171,7 @@ class Trial:
 
 
 def _compare(
-    outcome: Outcome, new: Sequence[Request], old: Sequence[Request], at_least: int = 1
+    outcome: RequestOutcome, new: Sequence[Request], old: Sequence[Request], at_least: int = 1
 ) -> float:
     """Return the p-value for the canary having more of this outcome, or 1 if it is negligible."""
     unrelated = _unrelated(outcome, new, old)
@@ -184,7 +184,7 @@ def _compare(
     return p_value(own, other) if is_harmful and own.affected >= at_least else 1
 
 
-def _unrelated(outcome: Outcome, new: Sequence[Request], old: Sequence[Request]) -> set[str]:
+def _unrelated(outcome: RequestOutcome, new: Sequence[Request], old: Sequence[Request]) -> set[str]:
     """Return the endpoints at which this outcome says nothing about the canary.
 
     These are the endpoints at which the old pods always have it, because a regular client can be in

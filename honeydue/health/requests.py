@@ -42,7 +42,7 @@ _STREAM_TYPES: Final = re.compile("stream|ndjson|grpc|multipart/|audio/|video/|i
 _CLIENT_CLOSED: Final = 499
 _PROXY_ERRORS: Final = {500: "Internal Server Error", 502: "Bad Gateway", 504: "Gateway Timeout"}
 
-Outcome = Literal["failed", "slow", "refused", "ok"]
+RequestOutcome = Literal["failed", "slow", "refused", "ok"]
 
 
 @dataclass(frozen=True)
@@ -59,7 +59,7 @@ class Request:
     at: datetime  # when it arrived
     address: str  # of the pod that Traefik chose; empty if there was none
     seconds: float
-    outcome: Outcome
+    outcome: RequestOutcome
     host: str = ""
     method: str = "GET"
     path: str = ""  # without the query string; empty if Traefik does not log paths
@@ -137,7 +137,7 @@ def _client(entry: Json) -> str:
     return str(ipv6.ipv4_mapped or ip_network((ipv6.packed, 64), strict=False))
 
 
-def _classify(entry: Json) -> Outcome:
+def _classify(entry: Json) -> RequestOutcome:
     status, seconds = entry["DownstreamStatus"], _seconds(entry)
     if _was_cancelled(entry):
         return "failed" if seconds >= GIVE_UP_SECONDS else "slow"
@@ -226,7 +226,7 @@ class Counts(NamedTuple):
     requests: int = 0
 
     @staticmethod
-    def of(requests: Collection[Request], outcome: Outcome = "failed") -> Counts:
+    def of(requests: Collection[Request], outcome: RequestOutcome = "failed") -> Counts:
         return Counts(sum(request.outcome == outcome for request in requests), len(requests))
 
     @property
@@ -283,7 +283,7 @@ def _still_fail(requests: Iterable[Request], now: datetime) -> bool:
     return Counts.of(recent).rate >= _MAX_ERROR_RATE
 
 
-def most_are(outcome: Outcome, requests: Collection[Request]) -> bool:
+def most_are(outcome: RequestOutcome, requests: Collection[Request]) -> bool:
     """Return True if most of the latest third of the requests, and at least 5, had this outcome."""
     in_order = sorted(requests, key=lambda request: request.ended)
     counts = Counts.of(in_order[-max(len(requests) // 3, ENOUGH_REQUESTS) :], outcome)

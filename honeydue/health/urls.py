@@ -61,7 +61,7 @@ class UrlCheck:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Response:
+class UrlResponse:
     """What the request of a check has observed, with whichever HTTP client."""
 
     first: int
@@ -101,7 +101,7 @@ def uncached(url: str) -> str:
     return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
 
 
-def judge(check: UrlCheck, response: Response) -> Verdict:
+def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
     """Judge one response. Deploys, `ops status` and the heartbeat all use this."""
     first, last = response.first, response.last
     if blocked := blocked_by_cloudflare(response.host, last, response.headers, response.body):
@@ -131,7 +131,7 @@ def judge(check: UrlCheck, response: Response) -> Verdict:
     return Verdict(error=f"{last}: {cause}", rejects_login=rejects_login)
 
 
-def _without_a_login(check: UrlCheck, response: Response) -> Verdict:
+def _without_a_login(check: UrlCheck, response: UrlResponse) -> Verdict:
     fix = f"{set_login()} && {suggest.ops('deploy --settings-only')}"
     if response.first in (401, 403):
         seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"
@@ -142,7 +142,7 @@ def _without_a_login(check: UrlCheck, response: Response) -> Verdict:
     return Verdict(unchecked=seen, fix=fix)
 
 
-def _location(response: Response) -> str:
+def _location(response: UrlResponse) -> str:
     """Return a redirect's target, without its query, which may contain a secret."""
     target = re.split("[?#]", response.headers.get("location", ""))[0]
     return quote(target, safe="/:%")[:120] or "another URL"

@@ -25,7 +25,7 @@ from lightkube.resources.core_v1 import ConfigMap, Namespace
 
 from honeydue.clients.kubernetes.client import NAMESPACE, path
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.kubernetes.lock import NAME, Operation, current, is_alive, read_lock
+from honeydue.clients.kubernetes.lock import NAME, LockHolder, current, is_alive, read_lock
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.errors import OpsError
 from honeydue.local.processes import run
@@ -63,7 +63,7 @@ def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager
     return acquire_lock(stack, title) if possible else nullcontext()
 
 
-def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
+def _create_lock(cluster: Cluster, data: dict[str, str]) -> LockHolder:
     try:
         return read_lock(cluster.create(ConfigMap(metadata=ObjectMeta(name=NAME), data=data)))
     except OpsError:
@@ -72,7 +72,7 @@ def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
         raise
 
 
-def _held_by(other: Operation) -> OpsError:
+def _held_by(other: LockHolder) -> OpsError:
     return OpsError(f"another command holds the lock on this stack: {other}", IF_KILLED)
 
 

@@ -15,7 +15,7 @@ from honeydue.release.history.history import History
 from honeydue.release.history.origin import Origin
 from honeydue.release.planning.next_steps import Situation
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inputs import Inputs, Request, make_plan
+from honeydue.release.run.inputs import Inputs, RunRequest, make_plan
 from honeydue.release.run.inspection import Inspection
 from ops.cluster import old_cluster
 from ops.cluster.survey import Survey
@@ -98,9 +98,9 @@ class Observed:
             is_cluster_discarded=survey.losses.discarded,
         )
 
-    def request(self, operation: Operation) -> Request:
+    def request(self, operation: Operation) -> RunRequest:
         """Return the request that makes the program perform `operation` on this inspection."""
-        return Request(operation, self.inspection)
+        return RunRequest(operation, self.inspection)
 
     def read_again(self, stack: Stack) -> Observed:
         """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.

@@ -36,7 +36,7 @@ from ops.runner import Commands
 from ops.terminal import Clock, confirmed, say, table
 from ops.vendors.backups import BACKUP, ResticSnapshot, snapshots
 
-Database = Annotated[
+DatabaseOption = Annotated[
     str,
     typer.Option(
         metavar="[HOST:PORT/]NAME", help="The database to use.", show_default="the stack file's"
@@ -72,7 +72,7 @@ def psql(
         typer.Argument(metavar="[-- PSQL_ARGS...]", help="Arguments to pass to psql."),
     ] = None,
     *,
-    database: Database = "",
+    database: DatabaseOption = "",
 ) -> int:
     """Open psql in a temporary pod, as the application's database user.
 
@@ -89,7 +89,7 @@ def psql(
 
 
 @app.add
-def backup(stack: StackOption, *, database: Database = "") -> None:
+def backup(stack: StackOption, *, database: DatabaseOption = "") -> None:
     """Back up the database now."""
     settings = choose_database(stack, database, partial(suggest.ops, "database backup --database"))
     address = settings.database_address

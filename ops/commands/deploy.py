@@ -42,7 +42,7 @@ from ops.vendors.state import complete_state
 Commit = Annotated[
     str | None, typer.Argument(help="The commit to deploy.", show_default="the checked-out commit")
 ]
-Service = Annotated[
+ServiceOption = Annotated[
     str, typer.Option(metavar="SERVICE", help="Deploy a commit of this service's own repository.")
 ]
 SettingsOnly = Annotated[
@@ -64,7 +64,7 @@ def deploy(
     stack: StackOption,
     commit: Commit = None,
     *,
-    service: Service = "",
+    service: ServiceOption = "",
     settings_only: SettingsOnly = False,
     no_rollback: NoRollback = False,
     no_backup: NoBackup = False,

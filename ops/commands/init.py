@@ -20,7 +20,7 @@ import typer
 from honeydue.config import stacks
 from honeydue.config.changes import ALERTS, BACKUPS
 from honeydue.config.models.cluster import ZONES
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.cluster import old_cluster
 from ops.options import StackOption
 from ops.pulumi import passphrase
@@ -74,7 +74,7 @@ def init(
     stack.settings.checked()
 
     print("\nThe settings are complete. `pulumi up` will make these changes:\n", flush=True)
-    stack.engine.preview(Request())
+    stack.engine.preview(RunRequest())
     if kubeconfig:
         print(f"\n{old_cluster.current.report(stack, kubeconfig)}")
     _show_next_steps(stack)

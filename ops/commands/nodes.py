@@ -53,7 +53,7 @@ WORK: Final = {
     "traefik": ("update Traefik", "1 min"),
 }
 
-Choice = Callable[[Maintenance, Mapping[str, Node]], Mapping[str, str]]
+ChooseWork = Callable[[Maintenance, Mapping[str, Node]], Mapping[str, str]]
 """A function that returns the maintenance action for each node, by node name."""
 
 
@@ -168,7 +168,7 @@ def _require_node(nodes: Collection[str], name: str) -> str:
 def run(
     stack: Stack,
     command: str,
-    choose: Choice,
+    choose: ChooseWork,
     *,
     yes: bool,
     allow_danger: bool = False,

@@ -18,7 +18,7 @@ FromFile = Annotated[
     bool,
     typer.Option("--from-file", help="Apply the release in the config file, not the deployed one."),
 ]
-Build = Annotated[
+BuildOption = Annotated[
     bool,
     typer.Option(
         "--build",
@@ -52,7 +52,7 @@ def rebuild(
     *,
     new_keys: NewKeys = False,
     from_file: FromFile = False,
-    build: Build = False,
+    build: BuildOption = False,
     server_type: ServerType = "",
     location: Location = "",
     dry_run: DryRun = False,

@@ -16,7 +16,7 @@ from honeydue.config.models.services import prebuilt_images
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.history import switch
-from honeydue.release.history.switch import Progress, Switch
+from honeydue.release.history.switch import Switch, SwitchProgress
 from honeydue.release.planning.dangers import dangers
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line, render
@@ -96,7 +96,7 @@ def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:
     return observed.plan(draft, with_skips(operation))
 
 
-def _progress(plan: Plan, wanted: Switch) -> Progress:
+def _progress(plan: Plan, wanted: Switch) -> SwitchProgress:
     earlier, database = plan.history.unfinished_switch, plan.release.database
     is_emptied = False
     if earlier and earlier.has_emptied_redis:
@@ -108,10 +108,12 @@ def _progress(plan: Plan, wanted: Switch) -> Progress:
     if server.host:  # The command that resumes it must not depend on the stack file's server.
         wanted = wanted.model_copy(update={"host": server.host, "direct_host": server.direct_host})
     number = plan.history.next_number
-    return Progress(switch=wanted, database=database, revision=number, has_emptied_redis=is_emptied)
+    return SwitchProgress(
+        switch=wanted, database=database, revision=number, has_emptied_redis=is_emptied
+    )
 
 
-def _is_deployed(plan: Plan, progress: Progress) -> bool:
+def _is_deployed(plan: Plan, progress: SwitchProgress) -> bool:
     """Return True if an earlier run of this switch was interrupted after its deploy."""
     earlier, last = plan.history.unfinished_switch, plan.history.revisions[-1]
     if not earlier or (last.number, last.action) != (earlier.revision, "switch"):
@@ -121,7 +123,7 @@ def _is_deployed(plan: Plan, progress: Progress) -> bool:
 
 
 def _check(
-    draft: Stack, observed: Observed, plan: Plan, progress: Progress, *, dry_run: bool
+    draft: Stack, observed: Observed, plan: Plan, progress: SwitchProgress, *, dry_run: bool
 ) -> None:
     """Show what will happen. Raise OpsError for anything that would fail during the downtime."""
     cluster, wanted = draft.connect(), progress.switch
@@ -155,7 +157,7 @@ def _check_images(draft: Stack, plan: Plan) -> None:
             say(f"warning: a node may be unable to pull {image}: {why}", "yellow")
 
 
-def _consequences(draft: Stack, plan: Plan, progress: Progress) -> Iterator[Line]:
+def _consequences(draft: Stack, plan: Plan, progress: SwitchProgress) -> Iterator[Line]:
     yield "downtime", "every service but Redis will be stopped, usually for a few minutes"
     used = {run.database for run in (*plan.history.live, *plan.history.attempts_since_deployed)}
     for database in sorted(used - {progress.database}):

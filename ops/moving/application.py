@@ -17,7 +17,7 @@ from honeydue.config.models.services import REDIS
 from honeydue.errors import OpsError
 from honeydue.local.threads import map_concurrently
 from ops.moving import routes, workloads
-from ops.moving.json_cluster import Cluster, Object, dig, name_of
+from ops.moving.json_cluster import JsonCluster, JsonObject, dig, name_of
 from ops.moving.redis import RedisServer
 from ops.moving.routes import IngressRule
 from ops.moving.workloads import Workload, repository_of
@@ -33,7 +33,7 @@ _REDIS_URL: Final = r"rediss?://(?:([^:@/]*)(?::(.*))?@)?([^/:?]+)(?::\d+)?(?:/(
 class OldApplication:
     """The application's Kubernetes objects in the old cluster. Methods raise OpsError."""
 
-    def __init__(self, cluster: Cluster, hosts: Sequence[str], *, tls: bool) -> None:
+    def __init__(self, cluster: JsonCluster, hosts: Sequence[str], *, tls: bool) -> None:
         """Find the application behind the first of `hosts` that the cluster serves.
 
         The workload that serves this host becomes `primary`, the application's main workload. `tls`
@@ -72,17 +72,17 @@ class OldApplication:
         selected = [w for w in self.workloads if service in map(name_of, w.services)]
         return max(selected, key=lambda w: w.manifest["spec"].get("replicas", 1), default=None)
 
-    def has_owner(self, item: Object) -> bool:
+    def has_owner(self, item: JsonObject) -> bool:
         """Return whether a Kubernetes object has an owner in the application's namespace."""
         owners = item["metadata"].get("ownerReferences") or ()
         return any(owner["name"] in self.objects.get(owner["kind"], ()) for owner in owners)
 
-    def _list_everything(self) -> dict[str, dict[str, Object]]:
+    def _list_everything(self) -> dict[str, dict[str, JsonObject]]:
         """Return every Kubernetes object in the application's namespace, by kind and name."""
         groups = self.cluster.request("GET", "/apis").json["groups"]
         roots = ["/api/v1", *(f"/apis/{g['preferredVersion']['groupVersion']}" for g in groups)]
 
-        def items(path: str, field: str) -> list[Object]:
+        def items(path: str, field: str) -> list[JsonObject]:
             response = self.cluster.try_request("GET", path)
             for _ in range(3):  # The first list request for a kind may return 429.
                 if not response.status:
@@ -92,7 +92,7 @@ class OldApplication:
                 self.unread.append(path)
             return list(response.json[field] or ()) if response.ok else []
 
-        def of_group(root: str) -> list[Object]:
+        def of_group(root: str) -> list[JsonObject]:
             return [
                 {**item, "kind": resource["kind"]}
                 for resource in items(root, "resources")
@@ -101,7 +101,7 @@ class OldApplication:
                 for item in items(f"{root}/namespaces/{self.namespace}/{resource['name']}", "items")
             ]
 
-        objects: dict[str, dict[str, Object]] = defaultdict(dict)
+        objects: dict[str, dict[str, JsonObject]] = defaultdict(dict)
         for group in map_concurrently(of_group, roots):
             for item in group:
                 objects[item["kind"]][name_of(item)] = item
@@ -245,7 +245,7 @@ class OldApplication:
                 text = address.sub(partial(self._new_address, service, service_name, domain), text)
         return text
 
-    def for_traefik(self, spec: Object) -> Object:
+    def for_traefik(self, spec: JsonObject) -> JsonObject:
         """Return a Traefik middleware's spec with Service addresses for the new cluster.
 
         The addresses include the namespace, because Traefik runs in a different one.
@@ -276,7 +276,7 @@ class OldApplication:
         address = self._address(self.redis_service, variable)
         return address.sub(lambda match: f"{REDIS}:6379" if match["port"] else REDIS, text)
 
-    def _address(self, service: Object, variable: str) -> re.Pattern[str]:
+    def _address(self, service: JsonObject, variable: str) -> re.Pattern[str]:
         """Return a pattern that matches the addresses of a Service.
 
         A bare Service name may be a common word, so it matches in only three cases: as a URL's
@@ -298,7 +298,7 @@ class OldApplication:
     # Redis
 
     @cached_property
-    def redis_service(self) -> Object:
+    def redis_service(self) -> JsonObject:
         """Return the Kubernetes Service of the application's Redis, or None if not found.
 
         Prefer a Service whose address is in the main workload's configuration. If that workload
@@ -353,13 +353,13 @@ class OldApplication:
         yield from ((value.key, value.text) for value in self.primary.files.values())
 
 
-def http_probes(workload: Workload) -> list[Object]:
+def http_probes(workload: Workload) -> list[JsonObject]:
     """Return the `httpGet` actions of the workload's probes, starting with the readiness probe."""
     kinds = ("readinessProbe", "startupProbe", "livenessProbe")
     return [request for kind in kinds if (request := dig(workload.container, kind, "httpGet"))]
 
 
-def _is_for_redis(port: Object, service: Object) -> bool:
+def _is_for_redis(port: JsonObject, service: JsonObject) -> bool:
     has_redis_name = re.search("redis|valkey", f"{port.get('name')} {name_of(service)}")
     is_auxiliary = re.search(
         "metrics|export|sentinel|insight|commander|ui", f"{port.get('name')} {name_of(service)}"

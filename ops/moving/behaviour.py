@@ -28,7 +28,7 @@ from honeydue.local.waiting import no_report, wait_until
 from honeydue.moving.records import parked
 from honeydue.release.verification import smoke_test
 from ops.moving import routes
-from ops.moving.json_cluster import Cluster, Object
+from ops.moving.json_cluster import JsonCluster, JsonObject
 from ops.moving.routes import IngressRule
 from ops.terminal import aligned
 
@@ -170,7 +170,7 @@ def public_reply(url: str) -> Reply:
 
 
 @contextmanager
-def parked_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterator[Fetch]:
+def parked_fetcher(cluster: JsonCluster, settings: Settings, token: str) -> Iterator[Fetch]:
     """Yield a function that requests a URL from the new cluster before DNS points to it.
 
     The requests go through Cloudflare to host names such as `standby-api.example.com`. Their
@@ -213,7 +213,9 @@ def parked_fetcher(cluster: Cluster, settings: Settings, token: str) -> Iterator
                 cluster.request("DELETE", api_path, also_ok=(404,))
 
 
-def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tuple[str, Object]]:
+def _copies(
+    rules: Sequence[IngressRule], token: str, zone: str
+) -> Iterator[tuple[str, JsonObject]]:
     """Yield the API path and manifest of each Traefik object needed to test the new cluster.
 
     The objects copy the ingress `rules` to temporary host names such as `standby-api.example.com`,
@@ -221,7 +223,7 @@ def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tup
     `token` in a header.
     """
 
-    def custom(kind: str, name: str, spec: Object) -> tuple[str, Object]:
+    def custom(kind: str, name: str, spec: JsonObject) -> tuple[str, JsonObject]:
         manifest = {"apiVersion": "traefik.io/v1alpha1", "kind": kind, "metadata": {"name": name}}
         return f"{_CUSTOM}/{kind.lower()}s/{name}", {**manifest, "spec": spec}
 

@@ -32,7 +32,7 @@ from honeydue.diagnostics import urls
 from honeydue.errors import OpsError
 from honeydue.local import threads
 from honeydue.moving.records import Side, has_old_records, renames, serving_cluster
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.moving import behaviour, progress, risks, routes
@@ -571,7 +571,7 @@ class Mover:
         with phase("updating the Pulumi state"):
             steps = [
                 step
-                for step in self._stack.engine.preview(Request(), quiet=True)
+                for step in self._stack.engine.preview(RunRequest(), quiet=True)
                 if step.op.value != "same"
             ]
             if all(
@@ -584,7 +584,7 @@ class Mover:
                 )
                 for step in steps
             ):
-                self._stack.engine.up(Request(), message="move", quiet=True)
+                self._stack.engine.up(RunRequest(), message="move", quiet=True)
                 return
         say(
             "Your settings have other changes too. To review and apply them: "

@@ -22,7 +22,7 @@ from honeydue.config.models.settings import Settings
 from honeydue.config.models.variables import OF_REDIS
 from ops.moving import routes, workloads
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
-from ops.moving.json_cluster import Object, dig, name_of
+from ops.moving.json_cluster import JsonObject, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
 from ops.moving.take_over import rbac_rules, texts_of, users_of
@@ -116,7 +116,7 @@ class CoverageReport:
         lines += [(path, "could not be read") for path in old.unread]
         return list(dict.fromkeys([*lines, *self._other_namespaces()]))
 
-    def _comparisons(self) -> dict[str, Callable[[Object], Iterator[str]]]:
+    def _comparisons(self) -> dict[str, Callable[[JsonObject], Iterator[str]]]:
         return {
             "Ingress": self._ingress,
             "IngressRoute": self._ingress,
@@ -426,7 +426,7 @@ class CoverageReport:
                 f"{title} without {', '.join(kinds)}: paths will inherit their parents' middlewares"
             )
 
-    def _ingress(self, item: Object) -> Iterator[str]:
+    def _ingress(self, item: JsonObject) -> Iterator[str]:
         """Yield the TLS options of an old Ingress or IngressRoute that cannot be imported.
 
         Its routing rules are compared elsewhere. Its certificate is not reported, because the new
@@ -439,13 +439,13 @@ class CoverageReport:
             self._used.add(("Secret", entry.get("secretName", "")))
             yield from (f"the field tls.{name}" for name in entry.keys() & {"options", "store"})
 
-    def _chain_object(self, item: Object) -> Iterator[str]:
+    def _chain_object(self, item: JsonObject) -> Iterator[str]:
         if "chain" not in item["spec"]:  # A chain's members are compared individually.
             yield _NO_COUNTERPART
 
     # Other objects
 
-    def _service(self, service: Object) -> Iterator[str]:
+    def _service(self, service: JsonObject) -> Iterator[str]:
         name, spec = name_of(service), service["spec"]
         declared = self._services.get(self._old.service_behind(name))
         if not declared:
@@ -462,7 +462,7 @@ class CoverageReport:
             ):
                 yield f"the port {port['port']}: a service has only one port"
 
-    def _network_policy(self, policy: Object) -> Iterator[str]:
+    def _network_policy(self, policy: JsonObject) -> Iterator[str]:
         """Yield the external egress rules of an old NetworkPolicy that the new cluster lacks.
 
         Traffic inside the cluster is compared elsewhere, for each workload.
@@ -490,7 +490,7 @@ class CoverageReport:
         if selected and (closed := sorted(map(str, ports - is_open - {None}))):
             yield f"egress to port {', '.join(closed)}: add it to the service's egress setting"
 
-    def _budget(self, budget: Object) -> Iterator[str]:
+    def _budget(self, budget: JsonObject) -> Iterator[str]:
         moved = list(self._counterparts)
         if redis := self._old.redis_workload:
             moved.append(redis)
@@ -512,7 +512,7 @@ class CoverageReport:
             yield "HelmChartConfig traefik", "this project manages Traefik's settings"
 
 
-def _annotations(item: Object) -> Iterator[str]:
+def _annotations(item: JsonObject) -> Iterator[str]:
     for name in dig(item, "metadata", "annotations") or ():
         if not name.startswith(_BOOKKEEPING) or name.endswith("tls.options"):
             yield f"the annotation {name}"

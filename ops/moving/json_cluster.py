@@ -16,10 +16,10 @@ _GROUPS: Final = {
     **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), "apis/rbac.authorization.k8s.io"),
 }
 
-Object = Any  # a Kubernetes object as JSON
+JsonObject = Any  # a Kubernetes object as JSON
 
 
-class Cluster:
+class JsonCluster:
     """Reads and patches Kubernetes objects as JSON.
 
     Methods raise UnreachableError if no API server responds, and OpsError if a request is rejected.
@@ -30,13 +30,13 @@ class Cluster:
         self.try_request = client.try_request
         self.request = client.request
 
-    def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[Object]]:
+    def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[JsonObject]]:
         return defaultdict(list, {kind: self.all(kind, namespace) for kind in kinds})
 
-    def all(self, kind: str, namespace: str = NAMESPACE) -> list[Object]:
+    def all(self, kind: str, namespace: str = NAMESPACE) -> list[JsonObject]:
         return list(self.request("GET", path(kind, "", namespace)).json["items"])
 
-    def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
+    def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> JsonObject:
         """Return the Kubernetes object as JSON, or None if it does not exist."""
         response = self.request("GET", path(kind, name, namespace), also_ok=(404,))
         return response.json if response.ok else None
@@ -62,11 +62,11 @@ def dig(value: Any, *keys: str | int) -> Any:
     return value
 
 
-def name_of(item: Object) -> str:
+def name_of(item: JsonObject) -> str:
     return str(dig(item, "metadata", "name"))
 
 
-def is_true(item: Object, kind: str) -> bool:
+def is_true(item: JsonObject, kind: str) -> bool:
     """Return whether the object's condition of this type, such as `Ready`, is true."""
     conditions = dig(item, "status", "conditions") or ()
     return any((entry["type"], entry["status"]) == (kind, "True") for entry in conditions)

@@ -11,21 +11,21 @@ from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.errors import OpsError
 from honeydue.local.processes import run
 from ops.cluster.kubectl import kubectl
-from ops.moving.json_cluster import Cluster, Object, dig, is_true, name_of
+from ops.moving.json_cluster import JsonCluster, JsonObject, dig, is_true, name_of
 
 
-def old_cluster(kubeconfig: str) -> Cluster:
+def old_cluster(kubeconfig: str) -> JsonCluster:
     file = f"--kubeconfig={Path(kubeconfig).expanduser()}"
     shown = run("kubectl", "config", "view", "--raw", "--minify", "--flatten", file)
     try:
-        return Cluster(Kubernetes(shown.stdout))
+        return JsonCluster(Kubernetes(shown.stdout))
     except (LookupError, TypeError, ValueError, OSError):
         what = f"{kubeconfig} is not a kubeconfig with a client certificate"
         fix = "copy /etc/rancher/k3s/k3s.yaml from a manager of the old cluster, and use that file"
         raise OpsError(what, fix) from None
 
 
-def selects(selector: Object, labels: Mapping[str, str]) -> bool:
+def selects(selector: JsonObject, labels: Mapping[str, str]) -> bool:
     """Return whether a label selector matches. An empty selector matches everything."""
     for rule in selector.get("matchExpressions") or ():
         has = rule["key"] in labels
@@ -36,7 +36,7 @@ def selects(selector: Object, labels: Mapping[str, str]) -> bool:
     return bool((selector.get("matchLabels") or {}).items() <= labels.items())
 
 
-def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Object]:
+def pods_of(cluster: JsonCluster, kind: str, namespace: str, name: str) -> list[JsonObject]:
     """Return the active pods of a Service or a Deployment, with the newest ready pod last."""
     selector = dig(cluster.find(kind, name, namespace), "spec", "selector")
     if not selector:
@@ -53,7 +53,7 @@ def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Obje
     return sorted(pods, key=healthiest_last)
 
 
-def healthiest_last(pod: Object) -> tuple[bool, str]:
+def healthiest_last(pod: JsonObject) -> tuple[bool, str]:
     return is_true(pod, "Ready"), pod["metadata"]["creationTimestamp"]
 
 
@@ -61,8 +61,8 @@ def healthiest_last(pod: Object) -> tuple[bool, str]:
 class RunningContainer:
     """A running container in which commands can be executed."""
 
-    cluster: Cluster
-    pod: Object
+    cluster: JsonCluster
+    pod: JsonObject
     name: str
 
     def run(self, *command: str, stdin: bytes = b"") -> CompletedProcess[bytes]:

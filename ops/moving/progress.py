@@ -10,7 +10,7 @@ from pydantic import ValidationError
 from honeydue.clients.kubernetes.client import APPLY, Kubernetes
 from honeydue.config.models.settings import Move
 from honeydue.moving import move_state
-from ops.moving.json_cluster import Cluster, path
+from ops.moving.json_cluster import JsonCluster, path
 from ops.pulumi.stack import Stack
 
 MOVE: Final = "honeydue:move"
@@ -32,7 +32,7 @@ def unfinished(stack: Stack) -> str:
     return move_state.command(move.users) if move and move.users != move.worker else ""
 
 
-def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
+def write(stack: Stack, cluster: JsonCluster | None, users: str, worker: str, replies: str) -> None:
     """Save the progress of the move from the old cluster to the new one.
 
     `users` is the cluster that serves the traffic, and `worker` the one that runs background tasks.

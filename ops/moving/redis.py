@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from honeydue import suggest
 from honeydue.errors import OpsError
-from ops.moving.json_cluster import Cluster
+from ops.moving.json_cluster import JsonCluster
 from ops.moving.pods import RunningContainer, pods_of
 
 _SCRIPTS: Final = {name: Path(__file__).with_name(f"{name}.lua") for name in ("keys", "queue")}
@@ -23,7 +23,7 @@ Keys of these types are copied only while all background workers are stopped.
 
 Key = tuple[int, str]
 """A database number and a key's name."""
-Credentials = tuple[str, str]
+RedisLogin = tuple[str, str]
 """A user and a password. Both may be empty."""
 
 
@@ -36,7 +36,7 @@ class RedisServer:
     """
 
     def __init__(
-        self, container: RunningContainer, credentials: Sequence[Credentials] = (), port: int = 6379
+        self, container: RunningContainer, credentials: Sequence[RedisLogin] = (), port: int = 6379
     ) -> None:
         """Connect with the first credentials that work. Raises OpsError if none do."""
         self._container, self._main, self.ignores_its_url = container, 0, False
@@ -49,7 +49,11 @@ class RedisServer:
 
     @classmethod
     def behind(
-        cls, cluster: Cluster, namespace: str, service: str, credentials: Sequence[Credentials] = ()
+        cls,
+        cluster: JsonCluster,
+        namespace: str,
+        service: str,
+        credentials: Sequence[RedisLogin] = (),
     ) -> Self:
         if not (pods := pods_of(cluster, "Service", namespace, service)):
             raise OpsError(f"the Service {service} has no pod", f"kubectl -n {namespace} get pods")

@@ -10,7 +10,7 @@ from itertools import product
 from typing import Final
 
 from honeydue.clients.cloudflare import Record, is_ours
-from ops.moving.json_cluster import Cluster, Object, dig, name_of
+from ops.moving.json_cluster import JsonCluster, JsonObject, dig, name_of
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router."
 _GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of Traefik 2
@@ -45,7 +45,7 @@ class IngressRule:
         return not self.entry_points or ("websecure" if tls else "web") in self.entry_points
 
 
-def rules_of(cluster: Cluster) -> list[IngressRule]:
+def rules_of(cluster: JsonCluster) -> list[IngressRule]:
     """Return the Ingress and IngressRoute rules of all namespaces."""
     ingresses, routes = cluster.all("Ingress", ""), _custom(cluster, "ingressroutes")
     return [
@@ -70,7 +70,7 @@ def effective_rules(rules: Sequence[IngressRule], host: str, *, tls: bool) -> li
     return [by_path[path] for path in sorted(by_path)]
 
 
-def _of_an_ingress(ingress: Object) -> Iterator[IngressRule]:
+def _of_an_ingress(ingress: JsonObject) -> Iterator[IngressRule]:
     annotations, spec = ingress["metadata"].get("annotations") or {}, ingress["spec"]
 
     def listed(name: str) -> tuple[str, ...]:
@@ -98,7 +98,7 @@ def _of_an_ingress(ingress: Object) -> Iterator[IngressRule]:
         )
 
 
-def _of_an_ingress_route(route: Object) -> Iterator[IngressRule]:
+def _of_an_ingress_route(route: JsonObject) -> Iterator[IngressRule]:
     namespace = route["metadata"]["namespace"]
     for entry in dig(route, "spec", "routes") or ():
         service, *others = entry.get("services") or [{}]
@@ -154,13 +154,13 @@ def _alternatives(rule: str) -> list[list[Matcher]]:
 class MiddlewareObjects:
     """The Middleware objects of all namespaces, indexed by qualified Traefik name."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: JsonCluster) -> None:
         objects = _custom(cluster, "middlewares")
         self._objects = {_qualified(item["metadata"], ""): item for item in objects}
 
     def chain(
         self, names: Sequence[str], outer: Sequence[str] = ()
-    ) -> Iterator[tuple[str, Object]]:
+    ) -> Iterator[tuple[str, JsonObject]]:
         """Yield the name and Kubernetes object of each Traefik middleware in `names`.
 
         A `chain` middleware is replaced by its members. `outer` lists the enclosing chains, to
@@ -169,7 +169,7 @@ class MiddlewareObjects:
         for name in names:
             if name in outer:
                 continue
-            item: Object = self._objects.get(name)
+            item: JsonObject = self._objects.get(name)
             if links := dig(item, "spec", "chain", "middlewares"):
                 namespace = item["metadata"]["namespace"]
                 yield from self.chain([_qualified(m, namespace) for m in links], [*outer, name])
@@ -177,14 +177,14 @@ class MiddlewareObjects:
                 yield name, item
 
 
-def _qualified(reference: Object, namespace: str) -> str:
+def _qualified(reference: JsonObject, namespace: str) -> str:
     name = str(reference["name"])
     return (
         name if "@" in name else f"{reference.get('namespace') or namespace}-{name}@kubernetescrd"
     )
 
 
-def _custom(cluster: Cluster, plural: str) -> list[Object]:
+def _custom(cluster: JsonCluster, plural: str) -> list[JsonObject]:
     responses = [
         cluster.request("GET", f"/apis/{g}/v1alpha1/{plural}", also_ok=(404,)) for g in _GROUPS
     ]
@@ -194,7 +194,7 @@ def _custom(cluster: Cluster, plural: str) -> list[Object]:
 # DNS
 
 
-def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) -> list[str]:
+def hosts_of(cluster: JsonCluster, host: str, records: Sequence[Record], zone: str) -> list[str]:
     """Return the zone's hosts that point to the old cluster, following CNAMEs and wildcards.
 
     A host counts if it resolves to one of that cluster's nodes, or to the address that the

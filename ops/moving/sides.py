@@ -15,7 +15,7 @@ from honeydue.errors import OpsError
 from honeydue.local.waiting import wait_until
 from honeydue.moving import move_state, records
 from ops.moving.application import OldApplication
-from ops.moving.json_cluster import Cluster, dig, is_true, name_of, path
+from ops.moving.json_cluster import JsonCluster, dig, is_true, name_of, path
 from ops.moving.pods import old_cluster, pods_of
 from ops.moving.redis import RedisServer
 from ops.pulumi.stack import Stack
@@ -28,7 +28,7 @@ class ClusterSide:
     """
 
     name: records.Side
-    cluster: Cluster
+    cluster: JsonCluster
 
     def __init__(self, move: Move, declared: Services, names: Mapping[str, str]) -> None:
         """Select the background workers among the `declared` services.
@@ -179,7 +179,7 @@ class NewSide(ClusterSide):
         self.progress: Mapping[str, str] = {}
         """What the last `ops move` has recorded in this cluster."""
         with self._collecting_problems():
-            self.cluster = Cluster(stack.connect())
+            self.cluster = JsonCluster(stack.connect())
             self._identify()
             self.progress = move_state.progress(self.cluster.client)
             if services.has_redis(declared):

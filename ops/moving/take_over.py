@@ -26,7 +26,7 @@ from honeydue.config.models.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
 from ops.moving.egress import named_ports
 from ops.moving.images import ImageSources
-from ops.moving.json_cluster import Object, dig, name_of
+from ops.moving.json_cluster import JsonObject, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
 from ops.moving.values import KNOWN_AS_PLAIN, SecretNames, ServiceValues, holds_a_secret
@@ -496,7 +496,7 @@ def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
     yield from (("", word) for word in workload.command)
 
 
-def users_of(old: OldApplication, middleware: Object) -> str:
+def users_of(old: OldApplication, middleware: JsonObject) -> str:
     """Return the htpasswd lines of a Traefik auth middleware, or "" if its Secret is missing."""
     name = dig(next(iter(middleware["spec"].values())), "secret")
     if not name:
@@ -510,10 +510,10 @@ def users_of(old: OldApplication, middleware: Object) -> str:
     return "\n".join(line for line in lines if line and not line.startswith("#"))
 
 
-def rbac_rules(old: OldApplication, workload: Workload) -> list[Object]:
+def rbac_rules(old: OldApplication, workload: Workload) -> list[JsonObject]:
     """Return the RBAC rules of all roles bound to the workload's ServiceAccount."""
     account = (workload.spec.get("serviceAccountName", "default"), old.namespace)
-    rules: list[Object] = []
+    rules: list[JsonObject] = []
     for binding in (
         *old.objects["RoleBinding"].values(),
         *old.cluster.all("ClusterRoleBinding", ""),

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from ops.moving.json_cluster import Cluster, Object, dig, is_true, name_of
+from ops.moving.json_cluster import JsonCluster, JsonObject, dig, is_true, name_of
 from ops.moving.pods import RunningContainer, healthiest_last
 
 KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job")
@@ -18,7 +18,7 @@ _UNDOES: Final = r"down|undo|roll.?back|revert|redo|reset|fresh|drop|clean|force
 _SIDECARS: Final = r"proxy|sidecar|exporter|fluent|vector|promtail|alloy|otel|envoy|bouncer|agent"
 _READABLE: Final = {"name", "configMap", "secret", "projected", "emptyDir"}
 
-Objects = Mapping[str, Mapping[str, Object]]
+ObjectsByKind = Mapping[str, Mapping[str, JsonObject]]
 """The objects of a namespace: kind → name → object."""
 
 
@@ -33,7 +33,7 @@ class Value(NamedTuple):
 
 
 class Workload:
-    def __init__(self, cluster: Cluster, objects: Objects, manifest: Object) -> None:
+    def __init__(self, cluster: JsonCluster, objects: ObjectsByKind, manifest: JsonObject) -> None:
         self._cluster, self._objects, self.manifest = cluster, objects, manifest
         self.kind, self.name = str(manifest["kind"]), name_of(manifest)
         job = dig(manifest, "spec", "jobTemplate") or manifest
@@ -54,7 +54,7 @@ class Workload:
     def __str__(self) -> str:
         return f"{self.kind} {self.name}"
 
-    def _main_container_rank(self, container: Object) -> tuple[bool, ...]:
+    def _main_container_rank(self, container: JsonObject) -> tuple[bool, ...]:
         """Return a sort key that is highest for a pod's main container, and lower for sidecars."""
         default = "kubectl.kubernetes.io/default-container"
         targets = [port["targetPort"] for s in self.services for port in s["spec"].get("ports", ())]
@@ -89,19 +89,19 @@ class Workload:
         )
 
     @cached_property
-    def pod(self) -> Object:
+    def pod(self) -> JsonObject:
         """Return the workload's newest pod, preferring ready ones, or None if it has no pods."""
         pods = [pod for pod in self._objects["Pod"].values() if self._owns(pod)]
         return max(pods, key=healthiest_last, default=None)
 
-    def _owns(self, item: Object) -> bool:
+    def _owns(self, item: JsonObject) -> bool:
         owner = dig(item, "metadata", "ownerReferences", 0)
         if not owner or (owner["kind"], owner["name"]) == (self.kind, self.name):
             return bool(owner)
         return self._owns(self._objects[owner["kind"]].get(owner["name"]))
 
     @property
-    def status(self) -> Object:
+    def status(self) -> JsonObject:
         """Return the main container's status, or an empty dict if it has never run."""
         statuses = dig(self.pod, "status", "containerStatuses") or ()
         return next((s for s in statuses if s["name"] == self.container["name"]), {})
@@ -148,7 +148,7 @@ class Workload:
         return self._declared.keys() - self.variables.keys()
 
     @property
-    def field_variables(self) -> list[Object]:
+    def field_variables(self) -> list[JsonObject]:
         """Return the variables that come from the Downward API, such as the pod's IP address."""
         variables = self.container.get("env") or ()
         return [
@@ -158,7 +158,7 @@ class Workload:
     # Files
 
     @cached_property
-    def mounts(self) -> dict[str, Object]:
+    def mounts(self) -> dict[str, JsonObject]:
         """Map each mount path to its volume, including the mount's `subPath`."""
         volumes = {volume["name"]: volume for volume in self.spec.get("volumes") or ()}
         return {
@@ -191,7 +191,7 @@ class Workload:
             for volume in self.mounts.values()
         ) and all(name in self._objects[kind] for kind, name in self.sources)
 
-    def _in_volume(self, volume: Object) -> Iterator[tuple[str, Value]]:
+    def _in_volume(self, volume: JsonObject) -> Iterator[tuple[str, Value]]:
         for source in dig(volume, "projected", "sources") or [volume]:
             data = self._data(source)
             items = dig(source.get("secret") or source.get("configMap"), "items")
@@ -199,7 +199,7 @@ class Workload:
                 if item["key"] in data:
                     yield item["path"], data[item["key"]]
 
-    def _data(self, source: Object) -> dict[str, Value]:
+    def _data(self, source: JsonObject) -> dict[str, Value]:
         """Return the data of the Secret or ConfigMap that a variable or a volume references."""
         for field, reference in source.items():
             if field.startswith(("secret", "configMap")):
@@ -210,7 +210,7 @@ class Workload:
         return {}
 
 
-def data_of(item: Object, *, is_secret: bool) -> dict[str, Value]:
+def data_of(item: JsonObject, *, is_secret: bool) -> dict[str, Value]:
     """Decode the data of a Secret or a ConfigMap.
 
     Bytes that are not UTF-8 become surrogates, which settings validation rejects.

@@ -21,7 +21,7 @@ from honeydue.local.waiting import waiting_for
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import LockedError, explained
 
-Update = automation.UpdateSummary  # version, kind, result, start_time, message, config
+UpdateSummary = automation.UpdateSummary  # version, kind, result, start_time, message, config
 
 
 class Exported(dict[str, Any]):
@@ -55,7 +55,7 @@ class Backend:
         return self._cli.backend_url()
 
     @waiting_for("pulumi")
-    def updates(self, limit: int) -> list[Update]:
+    def updates(self, limit: int) -> list[UpdateSummary]:
         """Return the stack's last `limit` Pulumi updates, newest first."""
         with explained(self._cli.full_name):
             return self._cli.api.history(page_size=limit, show_secrets=False)

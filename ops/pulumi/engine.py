@@ -28,13 +28,13 @@ from honeydue.local import processes
 from honeydue.local.local_files import save_file
 from honeydue.local.waiting import waiting_for
 from honeydue.release.history.store import read_history
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import StalePlanError, UpdateError, explained, without_marks
 from ops.terminal import has_colors
 
-Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
+ResourceStep = events.StepEventMetadata  # op, urn, type, old, new, diffs
 OnEvent = Callable[[events.EngineEvent], None]
 CANCEL_SECONDS: Final = 1.0
 """How long Pulumi may take to report a signal that was sent to our whole process group."""
@@ -73,10 +73,10 @@ class Engine:
             threading.Thread(target=_quietly, args=(prepare,), daemon=True).start()
 
     def preview(
-        self, request: Request, *, quiet: bool = False, on_event: OnEvent | None = None
-    ) -> list[Step]:
+        self, request: RunRequest, *, quiet: bool = False, on_event: OnEvent | None = None
+    ) -> list[ResourceStep]:
         """Return the steps that `up` would take. An unchanged resource has the `op` "same"."""
-        steps: list[Step] = []
+        steps: list[ResourceStep] = []
 
         def collect(event: events.EngineEvent) -> None:
             if event.resource_pre_event:
@@ -96,7 +96,7 @@ class Engine:
 
     def up(
         self,
-        request: Request,
+        request: RunRequest,
         *,
         message: str,
         exclude: Sequence[str] = (),
@@ -152,7 +152,7 @@ class Engine:
         self._backend.clear_cache()
         self._run(self._cli.api.refresh, None, quiet=quiet, target=urns, show_secrets=False)
 
-    def planned(self, request: Request) -> list[dict[str, Any]]:
+    def planned(self, request: RunRequest) -> list[dict[str, Any]]:
         """Return the resources that `pulumi up` would create, in the format of Pulumi's state.
 
         Their secrets are encrypted.
@@ -170,10 +170,10 @@ class Engine:
 
         `component` is the resource's type token. Secret outputs stay encrypted.
         """
-        _, plans = self._plan(Request(only_outputs=True))
+        _, plans = self._plan(RunRequest(only_outputs=True))
         return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
 
-    def _plan(self, request: Request) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    def _plan(self, request: RunRequest) -> tuple[list[dict[str, Any]], dict[str, Any]]:
         """Return the steps of a preview, and the plan of each resource by its URN."""
         with tempfile.TemporaryDirectory() as folder:
             plan = Path(folder) / "plan.json"
@@ -184,7 +184,7 @@ class Engine:
             )
             return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
 
-    def _program(self, request: Request) -> None:
+    def _program(self, request: RunRequest) -> None:
         """Run the Pulumi program in this process.
 
         Otherwise the preview and the update would each start a process, and spend seconds importing

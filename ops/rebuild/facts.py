@@ -24,7 +24,7 @@ from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.pulumi.stack import Stack
 from ops.rebuild import images
-from ops.rebuild.images import Images
+from ops.rebuild.images import ImageSources
 from ops.rebuild.options import Options
 from ops.vendors import backups, firewall, k3s, tokens
 from ops.vendors.inventory import SERVER
@@ -59,12 +59,12 @@ class Account:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Vendors:
+class VendorFacts:
     """What the vendors have reported, apart from the survey of the nodes."""
 
     account: Account | None
     """None if it could not be read."""
-    images: Images = field(default_factory=Images)
+    images: ImageSources = field(default_factory=ImageSources)
     own_address: str = ""
     """This machine's public address, or "" if it is unknown."""
     firewall_blocks: bool = False
@@ -75,7 +75,7 @@ class Vendors:
 @dataclass(frozen=True, kw_only=True)
 class Facts:
     survey: Survey
-    vendors: Vendors
+    vendors: VendorFacts
     release: Plan
     """What `pulumi up` will do. An image that is not built yet has a placeholder digest."""
     situation: Situation
@@ -118,12 +118,12 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     )
 
 
-def _with_images(release: Plan, found: Images) -> Plan:
+def _with_images(release: Plan, found: ImageSources) -> Plan:
     unbuilt = [release.settings.builds[name].key(name) for name in found.to_build]
     return replace(release, built=found.digests | dict.fromkeys(unbuilt, f"sha256:{0:064}"))
 
 
-def query_vendors(stack: Stack, release: Plan, options: Options) -> Vendors:
+def query_vendors(stack: Stack, release: Plan, options: Options) -> VendorFacts:
     """Query each vendor, whichever others fail."""
     settings, history = release.settings, release.history
     errors: dict[Subject, OpsError] = {}
@@ -176,7 +176,7 @@ def query_vendors(stack: Stack, release: Plan, options: Options) -> Vendors:
         with querying(Subject.BACKUP):
             backups.snapshots(stack)
 
-    return Vendors(
+    return VendorFacts(
         account=account,
         images=found,
         own_address=own_address,

@@ -8,23 +8,23 @@ from dataclasses import dataclass
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.config import changes, release_settings
 from honeydue.errors import OpsError
-from honeydue.release.history.switch import Progress
+from honeydue.release.history.switch import SwitchProgress
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Label, Line, describe_changes, summarize
 from ops.cluster.survey import Survey
 from ops.rebuild import preflight, steps
 from ops.rebuild.facts import Facts, Subject
 from ops.rebuild.options import Options
-from ops.rebuild.preflight import Check
+from ops.rebuild.preflight import PreflightCheck
 from ops.rebuild.scope import Scope, scope_of
-from ops.rebuild.steps import Step
+from ops.rebuild.steps import RebuildStep
 
 
 @dataclass(frozen=True)
 class RebuildPlan:
-    steps: Sequence[Step]
+    steps: Sequence[RebuildStep]
     """If the rebuild is refused, only the steps that limit the outage meanwhile."""
-    checks: Sequence[Check]
+    checks: Sequence[PreflightCheck]
     context: Sequence[Line] = ()
     """What the operator should know about production before they confirm."""
     is_partial: bool = False
@@ -57,10 +57,10 @@ def plan_rebuild(facts: Facts, options: Options) -> RebuildPlan:
 
 def plan_refusal(survey: Survey, subject: Subject, error: OpsError) -> RebuildPlan:
     """Return the plan of a rebuild that can only take the dead nodes out of DNS."""
-    return RebuildPlan(_protect_users(survey), [Check(subject, error, blocks=True)])
+    return RebuildPlan(_protect_users(survey), [PreflightCheck(subject, error, blocks=True)])
 
 
-def _protect_users(survey: Survey) -> list[Step]:
+def _protect_users(survey: Survey) -> list[RebuildStep]:
     """This precedes the locks, so that a stale one cannot prolong the outage."""
     if not survey.to_take_out:
         return []
@@ -68,7 +68,7 @@ def _protect_users(survey: Survey) -> list[Step]:
     return [steps.TakeOutOfDns(dead)]
 
 
-def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
+def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[RebuildStep]:
     survey, account = facts.survey, facts.vendors.account
     assert account  # Otherwise the rebuild is refused.
 
@@ -97,7 +97,7 @@ def _rebuild(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
     yield steps.CheckHealth(facts.settings, scope.replaces_keys or bool(scope.relocated))
 
 
-def _abandoned_switch(plan: Plan) -> Progress | None:
+def _abandoned_switch(plan: Plan) -> SwitchProgress | None:
     """Return the unfinished switch, unless the rebuild starts the services as that switch would."""
     progress, deployed = plan.history.unfinished_switch, plan.history.deployed
     if not progress or progress.database != plan.release.database:
@@ -106,7 +106,7 @@ def _abandoned_switch(plan: Plan) -> Progress | None:
     return progress if plan.target and deployed and deployed.number < progress.revision else None
 
 
-def _keep_the_cluster_usable(facts: Facts, options: Options, scope: Scope) -> Iterator[Step]:
+def _keep_the_cluster_usable(facts: Facts, options: Options, scope: Scope) -> Iterator[RebuildStep]:
     survey, losses = facts.survey, facts.survey.losses
     if scope.recreates_cluster:
         return

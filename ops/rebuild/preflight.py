@@ -28,7 +28,7 @@ _DISPENSABLE: Final = (Subject.CLOUDFLARE, Subject.DOWNLOADS, Subject.IMAGES)
 
 
 @dataclass(frozen=True)
-class Check:
+class PreflightCheck:
     """The result of one check. A problem that does not block the rebuild is a warning."""
 
     subject: Subject
@@ -38,7 +38,7 @@ class Check:
     """What the operator may choose an alternative to."""
 
 
-def check(facts: Facts, options: Options, scope: Scope) -> list[Check]:
+def check(facts: Facts, options: Options, scope: Scope) -> list[PreflightCheck]:
     """Return the results of all checks, in the order of their subjects."""
     checks = [
         *_options(facts, options),
@@ -54,15 +54,15 @@ def check(facts: Facts, options: Options, scope: Scope) -> list[Check]:
         checks += _capacity(facts, account, options, scope)
     else:
         passed.remove(Subject.CAPACITY)
-    checks += map(Check, passed - {result.subject for result in checks})
+    checks += map(PreflightCheck, passed - {result.subject for result in checks})
     return sorted(checks, key=lambda result: list(Subject).index(result.subject))
 
 
-def _obstacle(subject: Subject, what: str, fix: str) -> Check:
-    return Check(subject, OpsError(what, fix), blocks=True)
+def _obstacle(subject: Subject, what: str, fix: str) -> PreflightCheck:
+    return PreflightCheck(subject, OpsError(what, fix), blocks=True)
 
 
-def _options(facts: Facts, options: Options) -> Iterator[Check]:
+def _options(facts: Facts, options: Options) -> Iterator[PreflightCheck]:
     nearby = [name for name in ZONES if ZONES[name] == facts.settings.cluster.network_zone]
     fix = f"to list the alternatives: {options.command(server_type='', location='')}"
     if options.location and options.location not in nearby:
@@ -72,7 +72,7 @@ def _options(facts: Facts, options: Options) -> Iterator[Check]:
         yield _obstacle(Subject.SETTINGS, what, fix)
 
 
-def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[PreflightCheck]:
     vendors = facts.vendors
     errors = dict(vendors.errors)
     if facts.survey.hetzner_error:
@@ -87,20 +87,20 @@ def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
 
     for subject, error in (*errors.items(), *of_images):
         if subject is Subject.ADDRESS:
-            yield Check(subject, OpsError(f"not checked: {error.what}"))
+            yield PreflightCheck(subject, OpsError(f"not checked: {error.what}"))
         elif subject is Subject.BACKUP:
             skip = "To let this release migrate the database without a backup"
             fix = f"{error.fix}{NEXT_LINE}{skip}: {options.command(no_backup=True)}"
             yield _obstacle(subject, error.what, fix)
         elif subject in _DISPENSABLE and isinstance(error, UnreachableError):
-            yield Check(subject, error, blocks=needs_everything)
+            yield PreflightCheck(subject, error, blocks=needs_everything)
         else:
-            yield Check(subject, error, blocks=True)
+            yield PreflightCheck(subject, error, blocks=True)
     for subject, warning in vendors.warnings:
-        yield Check(subject, warning)
+        yield PreflightCheck(subject, warning)
     if scope.new_address:
         what = f"the rebuild will open the Kubernetes API to this machine ({scope.new_address})"
-        yield Check(Subject.ADDRESS, OpsError(what))
+        yield PreflightCheck(Subject.ADDRESS, OpsError(what))
     for name in scope.not_ours:
         labels = f"cluster={facts.settings.cluster.name} and stack={facts.settings.stack}"
         yield _obstacle(
@@ -110,16 +110,18 @@ def _vendors(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
         )
 
 
-def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[PreflightCheck]:
     survey, losses = facts.survey, facts.survey.losses
     if scope.recreates_cluster or not facts.has_cluster_in_state:
         try:
             check_new_cluster(K3s.read(facts.settings.k3s).version)
         except OpsError as error:
-            yield Check(Subject.CLUSTER, error, blocks=True)
+            yield PreflightCheck(Subject.CLUSTER, error, blocks=True)
         return
     if scope.is_locked_out:
-        yield Check(Subject.CLUSTER, OpsError("not checked until the firewall allows this machine"))
+        yield PreflightCheck(
+            Subject.CLUSTER, OpsError("not checked until the firewall allows this machine")
+        )
     elif survey.cluster_error and not survey.to_power_on:
         if names := ", ".join(sorted(survey.unreachable)):
             fix = (
@@ -138,10 +140,12 @@ def _cluster(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
     elif survey.maintenance:
         is_resuming = losses.replaced or facts.release.history.interrupted_rebuild
         if not (losses.lost or survey.to_power_on or is_resuming):
-            yield Check(Subject.CLUSTER, unfinished_error(survey.maintenance), blocks=True)
+            yield PreflightCheck(Subject.CLUSTER, unfinished_error(survey.maintenance), blocks=True)
 
 
-def _capacity(facts: Facts, account: Account, options: Options, scope: Scope) -> Iterator[Check]:
+def _capacity(
+    facts: Facts, account: Account, options: Options, scope: Scope
+) -> Iterator[PreflightCheck]:
     for wanted in sorted(set(scope.to_order.values())):
         if stock.is_available(wanted, account.server_types):
             continue
@@ -150,11 +154,11 @@ def _capacity(facts: Facts, account: Account, options: Options, scope: Scope) ->
         if not stock.exists(wanted, account.server_types):
             yield _obstacle(Subject.CAPACITY, f"Hetzner does not offer {wanted}", others)
         elif options.server_type or options.location:
-            yield Check(Subject.CAPACITY, OpsError(f"{what}, so the order may fail"))
+            yield PreflightCheck(Subject.CAPACITY, OpsError(f"{what}, so the order may fail"))
         else:
             anyway = f"To order it anyway: {options.command(server_type=wanted.server_type)}"
             error = OpsError(what, others + NEXT_LINE + anyway)
-            yield Check(Subject.CAPACITY, error, blocks=True, sold_out=wanted)
+            yield PreflightCheck(Subject.CAPACITY, error, blocks=True, sold_out=wanted)
 
     if not options.dry_run or scope.to_order:
         return
@@ -164,10 +168,10 @@ def _capacity(facts: Facts, account: Account, options: Options, scope: Scope) ->
         if not stock.is_available(placement, account.server_types):
             offers = capacity.alternatives(placement, account).values() or ["nothing"]
             what = f"{placement} is unavailable. If a server were lost, you could order:"
-            yield Check(Subject.CAPACITY, OpsError("\n           ".join([what, *offers])))
+            yield PreflightCheck(Subject.CAPACITY, OpsError("\n           ".join([what, *offers])))
 
 
-def _dangers(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
+def _dangers(facts: Facts, options: Options, scope: Scope) -> Iterator[PreflightCheck]:
     found = list(dangers(scope.release))
     account = facts.vendors.account
     if account and not account.has_network and facts.has_cluster_in_state:
@@ -189,7 +193,7 @@ def _dangers(facts: Facts, options: Options, scope: Scope) -> Iterator[Check]:
             command = options.command(dry_run=options.dry_run and needs_consent)
             fix = ways_to_proceed(facts.situation, scope.release, found, command)
         blocks = needs_consent and not options.allow_danger
-        yield Check(Subject.DANGER, OpsError(danger.text, fix), blocks=blocks)
+        yield PreflightCheck(Subject.DANGER, OpsError(danger.text, fix), blocks=blocks)
 
 
 def _erasing(facts: Facts, scope: Scope) -> Danger:

@@ -13,14 +13,14 @@ from honeydue.config.models.validators import one_of
 from honeydue.config.operation import NO_BACKUP, NO_MIGRATION, Deploy, Operation, is_set
 from honeydue.errors import OpsError
 from honeydue.release.planning.summary import render
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.cluster.survey import take_survey
 from ops.pulumi.stack import Stack
 from ops.rebuild import capacity
 from ops.rebuild.facts import Facts, Subject, observe
 from ops.rebuild.options import Options
 from ops.rebuild.plan import RebuildPlan, plan_rebuild, plan_refusal
-from ops.rebuild.preflight import Check
+from ops.rebuild.preflight import PreflightCheck
 from ops.rebuild.steps import Context
 from ops.terminal import Clock, ask, confirmed, paint, say
 
@@ -45,7 +45,7 @@ def rebuild(stack: Stack, options: Options) -> bool:
     if is_confirmed:
         # Without an inspection, the program makes its own, after the earlier steps' changes.
         with stack.draft() as draft, ExitStack() as exits:
-            context = Context(stack, draft, Request(operation), history, exits, Clock())
+            context = Context(stack, draft, RunRequest(operation), history, exits, Clock())
             for step in plan.steps:
                 step.run(context)
         if plan.is_partial:
@@ -103,7 +103,7 @@ def _show(plan: RebuildPlan) -> None:
     say("")
 
 
-def _describe_checks(checks: Sequence[Check]) -> Iterator[str]:
+def _describe_checks(checks: Sequence[PreflightCheck]) -> Iterator[str]:
     for check in checks:
         if not check.problem:
             yield f"{check.subject:<11}ok"

@@ -27,10 +27,10 @@ from honeydue.hetzner import outage
 from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.local.waiting import wait_until
 from honeydue.release.history.history import History
-from honeydue.release.history.switch import Progress
+from honeydue.release.history.switch import SwitchProgress
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
@@ -70,14 +70,14 @@ class Context:
     stack: Stack
     draft: Stack
     """The stack with a temporary copy of its settings file, which `pulumi up` will read."""
-    request: Request
+    request: RunRequest
     history: History
     """The history that the plan is based on."""
     until_the_end: ExitStack
     clock: Clock
 
 
-class Step(ABC):
+class RebuildStep(ABC):
     def describe(self) -> Iterator[Line]:
         """Yield what the operator must confirm. Bookkeeping needs no line."""
         yield from ()
@@ -88,7 +88,7 @@ class Step(ABC):
 
 
 @dataclass(frozen=True)
-class TakeOutOfDns(Step):
+class TakeOutOfDns(RebuildStep):
     dead: Mapping[str, Death]
 
     def describe(self) -> Iterator[Line]:
@@ -106,7 +106,7 @@ class TakeOutOfDns(Step):
 
 
 @dataclass(frozen=True)
-class AllowAddress(Step):
+class AllowAddress(RebuildStep):
     address: str
 
     def describe(self) -> Iterator[Line]:
@@ -119,7 +119,7 @@ class AllowAddress(Step):
 
 
 @dataclass(frozen=True)
-class Lock(Step):
+class Lock(RebuildStep):
     """Excludes other commands, and checks that nothing has changed since the plan was made."""
 
     losses: Losses | None
@@ -142,7 +142,7 @@ class Lock(Step):
 
 
 @dataclass(frozen=True)
-class RecordDns(Step):
+class RecordDns(RebuildStep):
     nodes: Sequence[str]
 
     def run(self, context: Context) -> None:
@@ -150,7 +150,7 @@ class RecordDns(Step):
 
 
 @dataclass(frozen=True)
-class SavePlacement(Step):
+class SavePlacement(RebuildStep):
     """Writes `--server-type` and `--location` to the stack file, for the servers to order."""
 
     cluster: ClusterSettings
@@ -172,11 +172,11 @@ class SavePlacement(Step):
 
 
 @dataclass(frozen=True)
-class PinImages(Step):
+class PinImages(RebuildStep):
     """Builds the missing images while the surviving nodes still serve, and pins all digests."""
 
     release: Plan
-    found: images.Images
+    found: images.ImageSources
     options: Options
 
     def describe(self) -> Iterator[Line]:
@@ -199,7 +199,7 @@ class PinImages(Step):
 
 
 @dataclass(frozen=True)
-class PowerOn(Step):
+class PowerOn(RebuildStep):
     servers: Sequence[str]
 
     def describe(self) -> Iterator[Line]:
@@ -222,7 +222,7 @@ class PowerOn(Step):
 
 
 @dataclass(frozen=True)
-class RemoveNodes(Step):
+class RemoveNodes(RebuildStep):
     """Removes nodes without a server from the cluster, and with them their pods."""
 
     nodes: Sequence[str]
@@ -237,13 +237,13 @@ class RemoveNodes(Step):
 
 
 @dataclass(frozen=True)
-class CompleteState(Step):
+class CompleteState(RebuildStep):
     def run(self, context: Context) -> None:
         complete_state(context.draft, context.request)
 
 
 @dataclass(frozen=True)
-class ForgetBuilds(Step):
+class ForgetBuilds(RebuildStep):
     settings: Settings
 
     def run(self, context: Context) -> None:
@@ -251,7 +251,7 @@ class ForgetBuilds(Step):
 
 
 @dataclass(frozen=True)
-class DiscardCluster(Step):
+class DiscardCluster(RebuildStep):
     """Marks the cluster as discarded, which makes the program reinstall its `servers`.
 
     This precedes `PowerOff`, so that no command uses the old cluster after an interruption.
@@ -278,7 +278,7 @@ class DiscardCluster(Step):
 
 
 @dataclass(frozen=True)
-class ReleaseAddresses(Step):
+class ReleaseAddresses(RebuildStep):
     """Deletes the primary IPs of nodes that change location, so that new ones get their names."""
 
     nodes: Sequence[str]
@@ -303,7 +303,7 @@ class ReleaseAddresses(Step):
 
 
 @dataclass(frozen=True)
-class PowerOff(Step):
+class PowerOff(RebuildStep):
     servers: Sequence[str]
 
     def describe(self) -> Iterator[Line]:
@@ -314,7 +314,7 @@ class PowerOff(Step):
 
 
 @dataclass(frozen=True)
-class Update(Step):
+class Update(RebuildStep):
     """Runs `pulumi up`, which orders, reinstalls and deletes servers, and applies the release."""
 
     scope: Scope
@@ -362,10 +362,10 @@ class Update(Step):
 
 
 @dataclass(frozen=True)
-class RemindOfSwitch(Step):
+class RemindOfSwitch(RebuildStep):
     """Nothing else reports the switch once a rebuild has abandoned it."""
 
-    progress: Progress
+    progress: SwitchProgress
 
     def describe(self) -> Iterator[Line]:
         yield "afterwards", f"rerun the switch: {self.progress.switch.command}"
@@ -376,7 +376,7 @@ class RemindOfSwitch(Step):
 
 
 @dataclass(frozen=True)
-class CheckHealth(Step):
+class CheckHealth(RebuildStep):
     settings: Settings
     has_new_kubeconfig: bool
 

@@ -17,7 +17,7 @@ from honeydue.errors import OpsError
 from honeydue.health import requests
 from honeydue.images import build
 from honeydue.release.history.history import History
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.cluster.observed import Observed
@@ -116,7 +116,7 @@ def once_deployed(stack: Stack, write_file: Callable[[], None]) -> Iterator[None
 
 def run_up(
     stack: Stack,
-    request: Request,
+    request: RunRequest,
     title: str,
     clock: Clock,
     *,

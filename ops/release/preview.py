@@ -13,8 +13,8 @@ from honeydue.release.planning.dangers import Danger, DangerKind
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import render
 from honeydue.release.run.announcement import preview_summary, preview_warnings
-from honeydue.release.run.inputs import Request
-from ops.pulumi.engine import Step
+from honeydue.release.run.inputs import RunRequest
+from ops.pulumi.engine import ResourceStep
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
 from ops.terminal import say, waiting
@@ -32,7 +32,7 @@ def show_summary(draft: Stack, plan: Plan) -> None:
         say(warning, "yellow")
 
 
-def show_preview(draft: Stack, request: Request) -> list[Step]:
+def show_preview(draft: Stack, request: RunRequest) -> list[ResourceStep]:
     """Run `pulumi preview`, print a summary, and return the steps that change a resource.
 
     `draft` is the stack with a temporary settings file that contains the commits to deploy.
@@ -53,13 +53,13 @@ def show_preview(draft: Stack, request: Request) -> list[Step]:
     return steps
 
 
-def _show_counts(steps: Sequence[Step]) -> None:
+def _show_counts(steps: Sequence[ResourceStep]) -> None:
     for operation in _OPERATIONS:
         if kinds := Counter(_kind(step) for step in steps if step.op.value == operation):
             say(f"  {operation:<11}{', '.join(f'{count} {kind}' for kind, count in kinds.items())}")
 
 
-def losses(steps: Sequence[Step]) -> list[Danger]:
+def losses(steps: Sequence[ResourceStep]) -> list[Danger]:
     """Return a warning for each cloud resource or cluster key that Pulumi will delete or replace.
 
     The operator must accept these with --allow-danger. Deleted DNS records are omitted, because
@@ -79,5 +79,5 @@ def losses(steps: Sequence[Step]) -> list[Danger]:
     ]
 
 
-def _kind(step: Step) -> str:
+def _kind(step: ResourceStep) -> str:
     return step.type.rpartition(":")[2]

@@ -13,7 +13,7 @@ from honeydue.config.loading import messages
 from honeydue.config.models import services, settings, validators
 from honeydue.config.models.alerts import is_configured
 from honeydue.config.models.cluster import ClusterName
-from honeydue.config.models.images import Namespace, UserName
+from honeydue.config.models.images import RegistryNamespace, UserName
 from honeydue.config.models.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
 from honeydue.config.models.validators import filled_in
 from honeydue.config.models.variables import OF_REDIS, fingerprint
@@ -90,7 +90,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
             validators.registry(address)
             if not namespace:
                 raise ValueError("must have the form REGISTRY/ACCOUNT, such as ghcr.io/acme")
-            answers.rule(Namespace)(namespace)
+            answers.rule(RegistryNamespace)(namespace)
         return answer
 
     auth = stack.settings.get(f"{_AUTH}[0]") or {}

@@ -44,7 +44,7 @@ from honeydue.release.planning.dangers import missed_changes
 from honeydue.release.run.replacement import refuse_a_taint
 from honeydue.release.verification.evidence import describe_endpoints
 from ops.cluster import old_cluster, survey
-from ops.pulumi.backend import Update
+from ops.pulumi.backend import UpdateSummary
 from ops.status import alerts, databases, schedules, usage
 from ops.status.snapshot import Snapshot, Source
 from ops.vendors import backups, firewall, images
@@ -154,7 +154,7 @@ def _unfinished_update(snapshot: Snapshot) -> Iterator[Finding]:
         )
 
 
-def _changes_the_state(run: Update) -> bool:
+def _changes_the_state(run: UpdateSummary) -> bool:
     if run.kind == "refresh":
         return bool(set(run.resource_changes or ()) - {"same"})
     return run.kind == "update"

@@ -15,7 +15,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 
 from honeydue.clients.kubernetes.client import ALL_NAMESPACES
 from honeydue.clients.kubernetes.cluster import Cluster, Node
-from honeydue.clients.kubernetes.lock import Operation, current
+from honeydue.clients.kubernetes.lock import LockHolder, current
 from honeydue.clients.kubernetes.objects import in_app_namespace
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import Services
@@ -32,7 +32,7 @@ from honeydue.release.workloads import rollout
 from ops.cluster import old_cluster
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
 from ops.cluster.survey import Survey, take_survey
-from ops.pulumi.backend import Update
+from ops.pulumi.backend import UpdateSummary
 from ops.pulumi.stack import Stack
 
 
@@ -56,7 +56,7 @@ class Snapshot:
     errors: dict[Source, OpsError] = field(default_factory=dict)
     state: State = field(default_factory=State)
     has_state: bool = False
-    updates: Sequence[Update] = ()
+    updates: Sequence[UpdateSummary] = ()
     """The stack's latest Pulumi operations, such as updates and refreshes, newest first."""
     url_results: Sequence[urls.UrlResult] = ()
     survey: Survey = field(default_factory=Survey)
@@ -64,12 +64,12 @@ class Snapshot:
     objects: Objects = field(default_factory=Objects)
     drifts: Sequence[detection.Drift] = ()
     nodes: Sequence[Node] = ()
-    operation: Operation | None = None
+    operation: LockHolder | None = None
     maintenance: MaintenancePlan | None = None
     forged: ForgedPlanError | None = None
 
     @property
-    def running_command(self) -> Operation | None:
+    def running_command(self) -> LockHolder | None:
         """The `ops` command that holds the cluster lock, or None if the lock is free or stale."""
         return self.operation if self.operation and not self.operation.killed else None
 

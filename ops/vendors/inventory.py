@@ -35,7 +35,7 @@ _GET_BY_NAME: Final[Mapping[str, Callable[[Hetzner, str], Any]]] = {
     "hcloud:index/sshKey:SshKey": Hetzner.ssh_key,
 }
 """The lookup method for each Hetzner resource type that has unique names."""
-Inputs = Mapping[str, Any]
+ResourceInputs = Mapping[str, Any]
 """A resource's inputs, as stored in the Pulumi state."""
 
 
@@ -95,7 +95,7 @@ class Vendors:
         }.get(type_)
         return find(inputs) if find else None
 
-    def _named(self, type_: str, inputs: Inputs) -> Existing | None:
+    def _named(self, type_: str, inputs: ResourceInputs) -> Existing | None:
         resource = _GET_BY_NAME[type_](self._hetzner, inputs["name"])
         if resource is None:
             return None
@@ -105,7 +105,7 @@ class Vendors:
             id=str(resource.id), missing=f"labels {', '.join(missing)}" if missing else ""
         )
 
-    def _subnet(self, inputs: Inputs) -> Existing | None:
+    def _subnet(self, inputs: ResourceInputs) -> Existing | None:
         id_ = int(inputs["networkId"])
         cidr = inputs["ipRange"]
         subnets = filled(self._hetzner.network_by_id(id_).subnets)
@@ -113,7 +113,7 @@ class Vendors:
             return Existing(id=f"{id_}-{cidr}")
         return None
 
-    def _record(self, inputs: Inputs) -> Existing | None:
+    def _record(self, inputs: ResourceInputs) -> Existing | None:
         """Find a DNS record by its comment, because its name or IP address may have changed."""
         for record in self._records:
             if (public_name(record), record.type) != (public_name(inputs), inputs["type"]):
@@ -128,12 +128,12 @@ class Vendors:
     def _records(self) -> list[Record]:
         return self._cloudflare.records()
 
-    def _access(self, inputs: Inputs) -> Existing | None:
+    def _access(self, inputs: ResourceInputs) -> Existing | None:
         """Find the Cloudflare Access application for a host. Each host has at most one."""
         id_ = self._cloudflare.access_application_id(inputs["domain"])
         return Existing(id=id_) if id_ else None
 
-    def _certificate(self, inputs: Inputs) -> Existing | None:
+    def _certificate(self, inputs: ResourceInputs) -> Existing | None:
         """Find an origin certificate by its public key, as Cloudflare does not return the CSR."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
         for certificate in self._cloudflare.origin_certificates():

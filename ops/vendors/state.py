@@ -19,7 +19,7 @@ from honeydue.errors import OpsError
 from honeydue.release.history import recording, store
 from honeydue.release.history.origin import Origin
 from honeydue.release.history.revision import timestamp
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -27,7 +27,7 @@ from ops.vendors.inventory import VENDORS, Existing, Vendors
 
 Resource = dict[str, Any]
 """A resource entry in the Pulumi state."""
-Resources = dict[str, Resource]
+ResourcesByUrn = dict[str, Resource]
 """State entries by URN."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 _NOT_IDENTIFYING: Final = {"userData", "content"}
@@ -39,7 +39,7 @@ TOKENS: Final = {
 """For each provider type, the name of its token input and the config key that supplies it."""
 
 
-def complete_state(stack: Stack, request: Request) -> None:
+def complete_state(stack: Stack, request: RunRequest) -> None:
     """Update Pulumi's state to match the resources that exist at Hetzner and Cloudflare.
 
     No cloud resource is changed, and it is safe to interrupt and rerun this.
@@ -78,7 +78,7 @@ def complete_state(stack: Stack, request: Request) -> None:
         _refresh(stack, state, lost)
 
 
-def _refuse_foreign(planned: Resources, state: Exported) -> None:
+def _refuse_foreign(planned: ResourcesByUrn, state: Exported) -> None:
     """Raise OpsError if a rebuild would create a foreign resource, which may already exist."""
     new = planned.keys() - {entry["urn"] for entry in state["resources"]}
     if names := sorted(describe(urn) for urn in new if is_ignored(planned[urn])):
@@ -90,14 +90,14 @@ def _refuse_foreign(planned: Resources, state: Exported) -> None:
         )
 
 
-def _interrupted(state: Exported) -> Resources:
+def _interrupted(state: Exported) -> ResourcesByUrn:
     """Return the resources that an interrupted `pulumi up` was creating, by URN."""
     begun = [pending for pending in state.pending_operations if pending["type"] == "creating"]
     return {pending["resource"]["urn"]: pending["resource"] for pending in begun}
 
 
 def _orphaned(
-    planned: Resources, interrupted: Resources, vendors: Vendors, state: Exported
+    planned: ResourcesByUrn, interrupted: ResourcesByUrn, vendors: Vendors, state: Exported
 ) -> Iterator[Resource]:
     """Yield a state entry for each Hetzner or Cloudflare resource that Pulumi's state lacks."""
     known = {(entry["type"], entry.get("id")) for entry in state["resources"]}
@@ -120,7 +120,7 @@ def _unknown_inputs(resource: Resource, planned: Collection[str]) -> set[str]:
     return {name for name, urns in sources.items() if any(urn in planned for urn in urns)}
 
 
-def _parents(planned: Resources) -> Iterator[Resource]:
+def _parents(planned: ResourcesByUrn) -> Iterator[Resource]:
     """Yield the component resources and providers that `pulumi up` would create.
 
     If Pulumi's state was lost, they must be added before the recovered cloud resources, whose

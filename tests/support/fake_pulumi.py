@@ -25,7 +25,7 @@ from pulumi.automation import events
 
 from honeydue.config import operation
 from honeydue.errors import OpsError
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.run.inspection import Inspection
 
 Resource = dict[str, Any]
@@ -33,7 +33,7 @@ Resource = dict[str, Any]
 STACK: Final = "prod"
 PROGRAM: Final = f"from {__name__} import REQUESTS\ndef main(request): REQUESTS[:] = [request]"
 """A `__main__.py` that only records its argument."""
-REQUESTS: Final[list[Request]] = []
+REQUESTS: Final[list[RunRequest]] = []
 _MARK: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 
 
@@ -290,7 +290,7 @@ class FakePulumi:
             on_event(_event(diagnosticEvent=failure))
             raise automation.CommandError(automation.CommandResult("", "", 255)) from None
 
-    def _record(self, request: Request, options: dict[str, Any]) -> None:
+    def _record(self, request: RunRequest, options: dict[str, Any]) -> None:
         update = Update(
             request.operation or operation.Deploy(),
             read_config(Path(options["config_file"])),

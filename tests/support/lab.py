@@ -19,7 +19,7 @@ from typing import Any, Final
 from unittest import mock
 
 from honeydue.hetzner import join_cluster, outage
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.stack import Stack
 from ops.vendors.state import complete_state, forget
 from rehearsal.clouds.cloudflare import FakeCloudflare
@@ -143,7 +143,7 @@ class Lab:
         """Delete a server for the next `up` to recreate. Replacing one would need a cluster."""
         control(self._at.hcloud, "DELETE", "/servers/honeydue-2")
         self.forget()
-        complete_state(self.stack, Request())
+        complete_state(self.stack, RunRequest())
 
     def forget(self, *types: str) -> None:
         """Remove these resource types from the state, and the record of which nodes have joined.
@@ -198,7 +198,7 @@ class Lab:
                 assert code == 0, output
                 break
             self.pulumi("cancel", "--yes", STACK)  # a killed run leaves its lock
-            complete_state(self.stack, Request())
+            complete_state(self.stack, RunRequest())
             assert not (differences := self.differences()), f"{self.hit[-1]}: {differences}"
         assert not self.planned()
         assert not self.differences()
@@ -213,7 +213,7 @@ class Lab:
         """Return the changes that `up` would still make."""
         return [
             f"{step.op} {step.urn}"
-            for step in self.stack.engine.preview(Request())
+            for step in self.stack.engine.preview(RunRequest())
             if step.op != "same"
         ]
 

@@ -25,7 +25,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config.operation import Operation
 from honeydue.kubernetes import access, chart_job
 from honeydue.release.run import inspection, rollouts
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.verification import canary, observation, smoke_test
 from honeydue.release.workloads import job_runs, rollout
 from rehearsal.clouds.cloudflare import FakeCloudflare
@@ -106,7 +106,7 @@ def rerun(
 
     def program() -> None:
         """Pass the state and the operation in the way that `ops` does."""
-        runpy.run_path(str(MAIN))["main"](Request(operation, state=State(entries)))
+        runpy.run_path(str(MAIN))["main"](RunRequest(operation, state=State(entries)))
 
     def apply(resource: Recorded) -> Mapping[str, Any]:
         result = outputs(resource)

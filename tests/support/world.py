@@ -43,10 +43,10 @@ from honeydue.images.checkout import Checkout
 from honeydue.release.history.history import History
 from honeydue.release.history.origin import Origin
 from honeydue.release.history.release import Release
-from honeydue.release.history.switch import Progress
+from honeydue.release.history.switch import SwitchProgress
 from honeydue.release.planning.next_steps import Situation, Track, next_steps
 from honeydue.release.planning.plan import Plan
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from honeydue.release.run.inspection import Inspection
 from ops import cli
 from ops.cluster import losses, survey
@@ -56,8 +56,8 @@ from ops.pulumi.cli import Cli
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
-from ops.rebuild.facts import Account, Vendors
-from ops.rebuild.images import Images
+from ops.rebuild.facts import Account, VendorFacts
+from ops.rebuild.images import ImageSources
 from ops.runner import Commands
 from ops.status.health import with_advice
 from tests.support.dns_records import record
@@ -144,7 +144,7 @@ class World:
     full_redis: list[Any] = field(default_factory=list)
     """The memory limits with which Redis rejects writes, and so makes the api crash."""
     has_servers: bool = True
-    switch_record: Progress | None = None
+    switch_record: SwitchProgress | None = None
     dead_node: str = ""
     """A node whose server is gone, while the cluster still responds."""
     is_dead_node_in_dns: bool = False
@@ -202,7 +202,7 @@ class World:
                 new = int(words[-1]) if words[-1].isdecimal() else words[-1]
                 self.files[self.clone] = changes.applied(self.files[self.clone], {words[-2]: new})
             else:
-                Clone(self).engine.up(Request(), message="")
+                Clone(self).engine.up(RunRequest(), message="")
         except OpsError as error:
             print(error)
             return 1
@@ -395,7 +395,7 @@ class Clone(Stack):
         self.backend: Any = _Anything(state=State, url=str)
         self.engine: Any = _Anything(up=self._up, warnings=[], log="")
 
-    def _up(self, request: Request, **_: Any) -> None:
+    def _up(self, request: RunRequest, **_: Any) -> None:
         self.changes.append("api")
         seen = Observed(self.world.history, self.world.inspection)
         self.world.update(seen.plan(self, request.operation or Deploy()))
@@ -455,16 +455,16 @@ def _lock(*_: object) -> Iterator[None]:
     yield
 
 
-def _vendors(_: Stack, release: Plan, __: object) -> Vendors:
+def _vendors(_: Stack, release: Plan, __: object) -> VendorFacts:
     account = None if _current[0].is_hetzner_down else Account(server_names=frozenset())
-    return Vendors(account=account, images=Images(digests=dict(release.release.digests)))
+    return VendorFacts(account=account, images=ImageSources(digests=dict(release.release.digests)))
 
 
 def _take_out(*_: object) -> None:
     _current[0].is_dead_node_in_dns = False
 
 
-def _record_switch(_: object, progress: Progress | None = None) -> None:
+def _record_switch(_: object, progress: SwitchProgress | None = None) -> None:
     _current[0].switch_record = progress
 
 
@@ -506,7 +506,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "honeydue.release.history.switch.write": _record_switch,
         "honeydue.release.history.switch.delete": _record_switch,
         "ops.database.downtime.stop_services": _stop_services,
-        "ops.rebuild.images.find": lambda _, known, *__, **___: Images(digests=known),
+        "ops.rebuild.images.find": lambda _, known, *__, **___: ImageSources(digests=known),
         "ops.vendors.dns.take_out": _take_out,
         "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),
         "ops.vendors.images.parse": lambda _, config: settings_of(config),

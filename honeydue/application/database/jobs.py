@@ -21,7 +21,7 @@ from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 
-Credentials = dict[str, dict[str, str]]  # Secret name → libpq or restic environment variables
+JobSecrets = dict[str, dict[str, str]]  # Secret name → libpq or restic environment variables
 SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # holds the dump and the test restore; a node has 80 GB
 USER: Final = 70  # `postgres` in PostgreSQL's image
@@ -50,7 +50,7 @@ class Database(pulumi.ComponentResource):
         self,
         name: str,
         namespace: Namespace,
-        credentials: Credentials,
+        credentials: JobSecrets,
         opts: pulumi.ResourceOptions,
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
@@ -99,7 +99,7 @@ class Database(pulumi.ComponentResource):
             batch.CronJob(job, metadata=metadata(job), spec=spec, opts=child)
 
 
-def job_credentials(settings: Settings) -> Credentials:
+def job_credentials(settings: Settings) -> JobSecrets:
     """Return the backup jobs' Secrets. Empty unless honeydue:database.backups is set."""
     backups = settings.database.backups
     if not backups:

@@ -75,7 +75,7 @@ _PATCHES: Final = {
     JSON_PATCH: PatchType.JSON.value,
 }
 
-Kind = TypeVar("Kind", bound=Resource)
+AnyKind = TypeVar("AnyKind", bound=Resource)
 Manifest = dict[str, Any]
 """A Kubernetes object of any kind as JSON, as stored in Pulumi's state."""
 
@@ -162,13 +162,13 @@ class Kubernetes:
 
     def all(
         self,
-        kind: type[Kind],
+        kind: type[AnyKind],
         namespace: str = NAMESPACE,
         *,
         labels: LabelSelector | None = None,
         fields: FieldSelector | None = None,
         with_ended: bool = False,
-    ) -> list[Kind]:
+    ) -> list[AnyKind]:
         """List the Kubernetes objects of this kind that match the label and field selectors.
 
         Pods that have finished or were evicted are omitted, unless `with_ended` is set.
@@ -179,7 +179,7 @@ class Kubernetes:
         with _translating_api_errors():
             return [item for item in listing if with_ended or not has_ended(item)]
 
-    def find(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind | None:
+    def find(self, kind: type[AnyKind], name: str, namespace: str = NAMESPACE) -> AnyKind | None:
         """Return the Kubernetes object, or None if it does not exist."""
         try:
             return self.get(kind, name, namespace)
@@ -188,12 +188,12 @@ class Kubernetes:
                 return None
             raise
 
-    def get(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind:
+    def get(self, kind: type[AnyKind], name: str, namespace: str = NAMESPACE) -> AnyKind:
         """Return the Kubernetes object. Raises RefusedError if it does not exist."""
         with _translating_api_errors():
-            return cast("Kind", self._typed.get(cast("Any", kind), name, namespace=namespace))
+            return cast("AnyKind", self._typed.get(cast("Any", kind), name, namespace=namespace))
 
-    def create(self, item: Kind, namespace: str = NAMESPACE) -> Kind:
+    def create(self, item: AnyKind, namespace: str = NAMESPACE) -> AnyKind:
         """Create the object and return it as stored by the API server.
 
         If a response is lost, the request is repeated and gets a conflict. An annotation then
@@ -203,11 +203,11 @@ class Kubernetes:
         meta.annotations = {**(meta.annotations or {}), _CREATED_BY: mark}
         try:
             with _translating_api_errors():
-                return cast("Kind", self._typed.create(cast("Any", item), namespace=namespace))
+                return cast("AnyKind", self._typed.create(cast("Any", item), namespace=namespace))
         except (RefusedError, UnreachableError):
             found: Any = self.find(type(item), meta.name, namespace)
             if found and (found.metadata.annotations or {}).get(_CREATED_BY) == mark:
-                return cast("Kind", found)
+                return cast("AnyKind", found)
             raise
 
     def patch(

@@ -20,7 +20,7 @@ NAME: Final = "operation"
 
 
 @dataclass(frozen=True)
-class Operation:
+class LockHolder:
     """The `ops` command that holds the cluster-wide lock against concurrent changes.
 
     The fields are untrusted: anyone who can write the lock's ConfigMap can set them.
@@ -49,13 +49,13 @@ class Operation:
         return self.is_local and not is_alive(str(self.process))
 
 
-def current(cluster: Cluster) -> Operation | None:
+def current(cluster: Cluster) -> LockHolder | None:
     """Return the `ops` command that holds the cluster-wide lock, or None. Raises OpsError."""
     config_map = cluster.find(ConfigMap, NAME)
     return read_lock(config_map) if config_map else None
 
 
-def read_lock(config_map: ConfigMap) -> Operation:
+def read_lock(config_map: ConfigMap) -> LockHolder:
     data = config_map.data or {}
     since = created(config_map)
     try:
@@ -67,7 +67,7 @@ def read_lock(config_map: ConfigMap) -> Operation:
         user = "an unknown user"
         machine = "an unknown machine"
         process = 0
-    return Operation(title, user, machine, process, since, uid_of(config_map))
+    return LockHolder(title, user, machine, process, since, uid_of(config_map))
 
 
 def _printable(text: str) -> str:

@@ -12,7 +12,7 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 
-Value = TypeVar("Value")
+AnyValue = TypeVar("AnyValue")
 
 
 class Object(Protocol):
@@ -45,7 +45,7 @@ class _HasStatus(Protocol):
     def status(self) -> _Status | None: ...
 
 
-def filled(field: Value | None) -> Value:
+def filled(field: AnyValue | None) -> AnyValue:
     """Assert that a field is not None, and return it.
 
     Use it for fields that an API always sets, although their type is optional.

@@ -8,7 +8,7 @@ from typing import Any
 
 from honeydue.config.loading import preset_checks, service_parsing, variable_checks
 from honeydue.config.models import preset, services, variables
-from honeydue.config.models.base import REMOVE, Advice, Error, Place
+from honeydue.config.models.base import REMOVE, Error, Instructions, Place
 from honeydue.config.models.database import PARTS
 from honeydue.config.models.dns import DnsSettings
 from honeydue.config.models.services import PreDeploy, Service, Services
@@ -69,7 +69,9 @@ def deploy_errors(declared: Services) -> Iterator[Error]:
         for path in service.files:
             if any(services.is_under(token_path, path) for token_path in (token, f"/var{token}")):
                 cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
-                fix = Advice("use a different path, such as /etc/secrets, or mount single files")
+                fix = Instructions(
+                    "use a different path, such as /etc/secrets, or mount single files"
+                )
                 yield ("services", service.name, "files", path), cause, fix
 
 
@@ -123,7 +125,9 @@ def warnings(settings: Settings) -> Iterator[Error]:
         share = preset.connections_per_pod(settings.database, declared)
         yield from preset_checks.warnings(settings.environment, settings.secrets, share)
     elif settings.preset:
-        fix = Advice("set build.target to api on the honeyDue API service, or remove the preset")
+        fix = Instructions(
+            "set build.target to api on the honeyDue API service, or remove the preset"
+        )
         yield ("preset",), "has no effect: no service builds the Dockerfile stage api", fix
     for service in services.with_pre_deploy_jobs(declared):
         yield from _unknown_references(settings, service)
@@ -161,7 +165,9 @@ def _missing_build_arguments(settings: Settings, service: Service) -> Iterator[E
     for name, value in variables.build_arguments(service.environment).items():
         if build and build.args.get(name) != value:
             cause = "does not reach the build, where Next.js compiles it into the pages"
-            fix = Advice(f"move it to the build.args of {service.name}, and declare `ARG {name}`")
+            fix = Instructions(
+                f"move it to the build.args of {service.name}, and declare `ARG {name}`"
+            )
             yield ("services", service.name, "environment", name), cause, fix
 
 
@@ -178,7 +184,9 @@ def _shared_references(settings: Settings) -> Iterator[Error]:
     for key, value in settings.environment.items():
         for name in sorted(known.intersection(re.findall(r"\$[({]?(\w+)", value))):
             cause = f"references {name}, but shared variables are passed on without expansion"
-            fix = Advice(f"move {key} to the `environment` of a service, and write $({name}) there")
+            fix = Instructions(
+                f"move {key} to the `environment` of a service, and write $({name}) there"
+            )
             yield ("environment", key), cause, fix
 
 
@@ -187,12 +195,12 @@ def _misleading_dollars(settings: Settings, service: Service) -> Iterator[Error]
     known = _variable_names(settings, service)
     for place, value in _expanded_texts(service, ("services", service.name)):
         if re.search(r"(?<!\$)\$\$(?![$(])", value):  # Longer runs and `$$(` are deliberate.
-            fix = Advice("write $$$$ to get two dollar signs, or $ to get one")
+            fix = Instructions("write $$$$ to get two dollar signs, or $ to get one")
             yield place, "contains $$, which the container will receive as a single $", fix
         elif place[-2] == "environment":  # A command may be a shell script.
             for name in sorted(known.intersection(re.findall(r"(?<!\$)\$\{?(\w+)", value))):
                 cause = f"references {name} in shell syntax, which will not expand"
-                yield place, cause, Advice(f"write $({name})")
+                yield place, cause, Instructions(f"write $({name})")
 
 
 def _expanded_texts(section: Service | PreDeploy, place: Place) -> Iterator[tuple[Place, str]]:
@@ -210,5 +218,5 @@ def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]
     named = {name for text in service.environment.values() for name in variables.references(text)}
     for name in sorted(named - known):
         cause = f"references $({name}), which is undefined for this service and will not expand"
-        fix = Advice(f"define {name} for this service, or escape the reference as $$({name})")
+        fix = Instructions(f"define {name} for this service, or escape the reference as $$({name})")
         yield ("services", service.service_name, "environment"), cause, fix

@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from honeydue import suggest
-from honeydue.config.models.base import REMOVE, Advice, Error, Place, as_text, names_in
+from honeydue.config.models.base import REMOVE, Error, Instructions, Place, as_text, names_in
 from honeydue.config.models.preset import ENVIRONMENT, SECRETS
 from honeydue.config.models.services import MountedFile, ServiceConfig
 
@@ -27,7 +27,7 @@ _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a fil
 
 
 @dataclass(frozen=True)
-class Problem:
+class InvalidSetting:
     """One invalid or missing setting."""
 
     setting: str  # "honeydue:dns.zoneId"
@@ -42,7 +42,7 @@ class Problem:
 class SettingsError(Exception):
     """All problems of a stack's settings, sorted by setting."""
 
-    def __init__(self, stack: str, problems: Iterable[Problem]) -> None:
+    def __init__(self, stack: str, problems: Iterable[InvalidSetting]) -> None:
         self.problems = sorted(problems, key=lambda problem: problem.setting)
         super().__init__(stack, self.problems)
 
@@ -80,8 +80,8 @@ def is_secret(field: FieldInfo) -> bool:
     return "SecretStr" in str(field.annotation)  # also in `… | None`
 
 
-def explain(error: Error, known: Fields, stack: str) -> Problem:
-    """Convert a validation error to a `Problem` with a suggested fix.
+def explain(error: Error, known: Fields, stack: str) -> InvalidSetting:
+    """Convert a validation error to a `InvalidSetting` with a suggested fix.
 
     `known` maps the path of every valid setting to its pydantic field.
     """
@@ -91,10 +91,10 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         # An invalid key may be a secret that was pasted by mistake, so do not print it.
         shown = takewhile(lambda part: re.fullmatch(rf"{_NAME}|\d+", str(part), re.ASCII), place)
         fix = f"correct or delete that key in Pulumi.{stack}.yaml"
-        return Problem(_key(tuple(shown) or ("",)), "contains an invalid key", fix)
+        return InvalidSetting(_key(tuple(shown) or ("",)), "contains an invalid key", fix)
     if suggestion == REMOVE:
         fix = _remove(place, stack)
-    elif isinstance(suggestion, Advice):
+    elif isinstance(suggestion, Instructions):
         fix = re.sub(r"(-s|--stack) \{stack}", rf"\1 {suggest.full_name(stack)}", suggestion)
         fix = fix.replace("{stack}", stack)
     elif len(names) > 1 and names[0] in _VARIABLES:
@@ -104,7 +104,7 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
     else:
         cause, fix = _explain_section_error(error, names, known, stack)
     holds_a_secret = names[:1] == ("secrets",) or (names in known and is_secret(known[names]))
-    return Problem(_key(place), cause, fix, holds_a_secret)
+    return InvalidSetting(_key(place), cause, fix, holds_a_secret)
 
 
 def _explain_section_error(

@@ -6,11 +6,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from honeydue.config.models.base import Advice, Error
+from honeydue.config.models.base import Error, Instructions
 from honeydue.config.models.middlewares import gets_requests
 from honeydue.config.models.services import Service, Services
 
-CORRECT_IT: Final = Advice(
+CORRECT_IT: Final = Instructions(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
 )
 _USERS: Final = {
@@ -31,12 +31,18 @@ def errors(service: Service, declared: Services) -> Iterator[Error]:
         if not re.fullmatch("[A-Za-z]{1,30}", entry.kind):
             yield place, "is not a Traefik middleware", CORRECT_IT
         elif entry.kind in _USERS and not entry.secret:
-            fix = Advice(f"write {entry.kind}: {{ secret: NAME }}, with a name in honeydue:secrets")
+            fix = Instructions(
+                f"write {entry.kind}: {{ secret: NAME }}, with a name in honeydue:secrets"
+            )
             yield place, "must reference a secret that contains its user list", fix
         elif entry.callee and entry.callee not in declared:
             yield place, f"references {entry.callee}, but there is no such service", CORRECT_IT
         elif entry.callee and not declared[entry.callee].port:
-            yield place, f"references {entry.callee}, which has no port", Advice("set its port")
+            yield (
+                place,
+                f"references {entry.callee}, which has no port",
+                Instructions("set its port"),
+            )
         elif not gets_requests(entry, service, declared):
             hosts = ", ".join(service.hosts) or "none"
             yield place, f"matches no request. The service's hosts are: {hosts}", CORRECT_IT
@@ -59,4 +65,4 @@ def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Err
                 cause = (
                     f"must list one user and hash per line: {service.name} uses it for {entry.kind}"
                 )
-                yield (entry.secret,), cause, Advice(fix)
+                yield (entry.secret,), cause, Instructions(fix)

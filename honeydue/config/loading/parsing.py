@@ -15,7 +15,15 @@ from honeydue.config import release_settings, stacks
 from honeydue.config.loading import checks, service_parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.models import preset, services, validators
-from honeydue.config.models.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
+from honeydue.config.models.base import (
+    REMOVE,
+    Error,
+    Instructions,
+    Place,
+    Section,
+    errors_of,
+    names_in,
+)
 from honeydue.config.models.database import DatabaseSettings
 from honeydue.config.models.dns import DnsSettings
 from honeydue.config.models.images import App
@@ -237,7 +245,7 @@ def _misparsed_numbers(
         is_text = place[0] == "environment" or {"environment", "args", "command"} & set(place[2:])
         is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
         if is_text and is_odd and type(number) is int:
-            fix = Advice("put it in quotes in Pulumi.{stack}.yaml")
+            fix = Instructions("put it in quotes in Pulumi.{stack}.yaml")
             yield place, "is parsed as a number, so the pods would get a different value", fix
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from honeydue.config.loading.variable_checks import checked
-from honeydue.config.models.base import REMOVE, Advice, Error
+from honeydue.config.models.base import REMOVE, Error, Instructions
 from honeydue.config.models.preset import CONNECTIONS, ENVIRONMENT, SECRETS
 
 _PLACEHOLDER: Final = re.compile(
@@ -89,7 +89,7 @@ def warnings(
         for name in sorted(set(names) - known):
             if matches := difflib.get_close_matches(name, known, n=1, cutoff=0.9):
                 meant = matches[0]
-                fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
+                fix = Instructions(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
                 yield (
                     (setting, name),
                     f"is not a known variable, and may be a typo for {meant}",

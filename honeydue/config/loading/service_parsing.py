@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from honeydue.config import stacks
 from honeydue.config.loading import middleware_checks
 from honeydue.config.models import order
-from honeydue.config.models.base import REMOVE, Advice, Error, Place, errors_of
+from honeydue.config.models.base import REMOVE, Error, Instructions, Place, errors_of
 from honeydue.config.models.services import (
     IMAGE,
     INHERITED_FIELDS,
@@ -42,26 +42,29 @@ RESERVED: Final = (
 _SOURCES: Final = ("build", "image", "extends")
 _NO_VOLUMES: Final = (
     "requests a volume, which is not supported: its data would be lost when a node is rebuilt",
-    Advice("remove it. Use a bucket or a managed service; for temporary files, use writable"),
+    Instructions("remove it. Use a bucket or a managed service; for temporary files, use writable"),
 )
 _NO_PORTS: Final = (
     "publishes a port, which is not supported: only HTTP through Cloudflare reaches the cluster",
-    Advice("remove it, and set port and hosts; for additional internal ports, set expose"),
+    Instructions("remove it, and set port and hosts; for additional internal ports, set expose"),
 )
 _NO_ROOT: Final = (
     "requests root privileges, which Pod Security admission rejects",
-    Advice("remove it. If the image writes to its own directories, set writable: [/]"),
+    Instructions("remove it. If the image writes to its own directories, set writable: [/]"),
 )
 _UNSUPPORTED: Final[Mapping[str, tuple[str, str]]] = {
     **dict.fromkeys(("volume", "volumes"), _NO_VOLUMES),
     "ports": _NO_PORTS,
     **dict.fromkeys(
         ("release_command", "releaseCommand", "preDeployCommand"),
-        ("is called preDeploy here", Advice("write preDeploy: [PROGRAM, ARGUMENT]")),
+        ("is called preDeploy here", Instructions("write preDeploy: [PROGRAM, ARGUMENT]")),
     ),
     **dict.fromkeys(
         ("autoscale", "autoscaling"),
-        ("is not supported: the cluster has a fixed size", Advice("remove it, and set replicas")),
+        (
+            "is not supported: the cluster has a fixed size",
+            Instructions("remove it, and set replicas"),
+        ),
     ),
 }
 """Maps service fields that only other tools support, such as `volumes`, to an error and a fix."""
@@ -79,15 +82,17 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     and `suffix` expand short hostnames: `app` becomes, for example, `app-staging.example.com`.
     """
     if not isinstance(given, dict) or not given:
-        return {}, [((), "must define at least one service", Advice(f"see the examples in {BOOK}"))]
+        return {}, [
+            ((), "must define at least one service", Instructions(f"see the examples in {BOOK}"))
+        ]
     errors: list[Error] = []
     configs: dict[str, ServiceConfig] = {}
     for name, fields in given.items():
         if not re.fullmatch(SERVICE_NAME, str(name)):
             cause = "is not a valid service name: use up to 40 lower-case letters, digits and -"
-            errors.append(((str(name),), cause, Advice("rename the service")))
+            errors.append(((str(name),), cause, Instructions("rename the service")))
         elif name in RESERVED or name.endswith(PRE_DEPLOY):
-            errors.append(((name,), "is a reserved name", Advice("rename the service")))
+            errors.append(((name,), "is a reserved name", Instructions("rename the service")))
         else:
             configs[name], invalid = _read_config(fields)
             errors += _at(name, invalid)
@@ -149,11 +154,13 @@ def _explained(place: Place, cause: str, suggestion: str) -> Error:
     if place[0] == "middlewares":
         suggestion = middleware_checks.CORRECT_IT
     if place == ("build",):
-        suggestion = Advice(
+        suggestion = Instructions(
             "write build: {} for the top-level Dockerfile, or build: { context: web }"
         )
     if place == ("image",):
-        suggestion = Advice("append the digest printed by: docker buildx imagetools inspect IMAGE")
+        suggestion = Instructions(
+            "append the digest printed by: docker buildx imagetools inspect IMAGE"
+        )
     return tuple(part for part in place if part != "[key]"), cause, suggestion
 
 
@@ -190,7 +197,7 @@ def _source(
         yield (
             (),
             cause,
-            Advice(
+            Instructions(
                 "set exactly one of build, image and extends; `build: {}` builds the Dockerfile"
             ),
         )
@@ -204,7 +211,7 @@ def _source(
 
 def _commit(name: str, build: Build) -> Iterator[Error]:
     if build.path and not build.commit:
-        release = Advice(f"ops deploy --stack {{stack}} --service {name}")
+        release = Instructions(f"ops deploy --stack {{stack}} --service {name}")
         yield ("build", "commit"), "is missing: build.path requires it", release
     elif build.commit and not build.path:
         yield (
@@ -236,17 +243,19 @@ def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterat
         )
         yield ("replicas",), cause, "1"
     if config.suspend and "schedule" not in written:
-        fix = Advice("remove it. To stop this service, set replicas: 0")
+        fix = Instructions("remove it. To stop this service, set replicas: 0")
         yield ("suspend",), "applies only to a service with a schedule", fix
 
 
 def _health_checks(service: Service, declared: Services) -> Iterator[Error]:
     if service.port and not isinstance(service.healthcheck, str):
-        fix = Advice("write the path to probe, such as healthcheck: /health")
+        fix = Instructions("write the path to probe, such as healthcheck: /health")
         yield ("healthcheck",), "is a command, which is only for services without a port", fix
     for index, path in enumerate(request.path for request in service.smoke_test):
         if all(service_for(declared, route.host, path) != service.name for route in service.routes):
-            fix = Advice("correct the path or the hosts. If you remove it, no deploy will test it")
+            fix = Instructions(
+                "correct the path or the hosts. If you remove it, no deploy will test it"
+            )
             yield ("smokeTest", index), "is not routed to this service on any of its hosts", fix
 
 
@@ -255,13 +264,13 @@ def _calls(config: ServiceConfig, given: Mapping[str, Any]) -> Iterator[Error]:
         if name == REDIS:
             continue
         if name not in given:
-            fix = Advice(f"correct the name, or add a service named {name}")
+            fix = Instructions(f"correct the name, or add a service named {name}")
             yield ("calls", index), f"references {name}, but there is no such service", fix
         elif isinstance(given[name], dict) and given[name].get("port") is None:
             yield (
                 ("calls", index),
                 f"references {name}, which has no port",
-                Advice(f"set a port for {name}"),
+                Instructions(f"set a port for {name}"),
             )
 
 
@@ -270,7 +279,7 @@ def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
     if not job:
         return
     for name in sorted(set(job.calls) - set(service.calls)):
-        fix = Advice(f"add {name} to the calls of {service.name}")
+        fix = Instructions(f"add {name} to the calls of {service.name}")
         yield ("preDeploy", "calls"), f"lists {name}, which the service itself does not call", fix
 
 
@@ -287,14 +296,16 @@ def _pre_deploy_cycles(declared: Services) -> Iterator[Error]:
                 "would block a rebuild of the cluster"
             )
             others = ", ".join(name for name in job.calls if name not in cycle)
-            fix = Advice(f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}")
+            fix = Instructions(
+                f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}"
+            )
             yield (job.service_name, "preDeploy"), cause, fix
 
 
 def _hosts(service: Service, declared: Services, zone: str) -> Iterator[Error]:
     for index, route in enumerate(service.routes):
         if cause := stacks.host_problem(route.host, zone):
-            yield ("hosts", index), cause, Advice("write a name without dots, such as app")
+            yield ("hosts", index), cause, Instructions("write a name without dots, such as app")
             continue
         first = next(
             other
@@ -303,7 +314,7 @@ def _hosts(service: Service, declared: Services, zone: str) -> Iterator[Error]:
         )
         if first is not service or route in service.routes[:index]:
             cause = f"is {service.hosts[index]}, which {first.name} already uses"
-            yield ("hosts", index), cause, Advice("remove one of them, or add a path to one")
+            yield ("hosts", index), cause, Instructions("remove one of them, or add a path to one")
 
 
 def _files(service: Service) -> Iterator[Error]:
@@ -311,13 +322,13 @@ def _files(service: Service) -> Iterator[Error]:
     for path, file in service.files.items():
         around = [other for other in service.files if path.startswith(f"{other}/")]
         if path in mounted:
-            yield ("files", path), "is a writable directory", Advice("use a different path")
+            yield ("files", path), "is a writable directory", Instructions("use a different path")
         elif around and not (file.secret and service.files[around[0]].secrets):
             cause = (
                 f"is inside the mount {around[0]}; the only nesting allowed is a `secret` file "
                 "inside a `secrets` directory"
             )
-            yield ("files", path), cause, Advice("use a different path")
+            yield ("files", path), cause, Instructions("use a different path")
         elif file.secrets and not _has_secrets(service):
             yield ("secrets",), f"is missing, so the directory {path} would be empty", "all"
 
@@ -331,7 +342,11 @@ def _variables(service: Service) -> Iterator[Error]:
         in_order((service.pre_deploy_job or service).environment)
     except CycleError as error:
         cause = f"has variables that reference each other: {', '.join(error.args[1][1:])}"
-        yield ("environment",), cause, Advice("replace one of the references with a literal value")
+        yield (
+            ("environment",),
+            cause,
+            Instructions("replace one of the references with a literal value"),
+        )
 
 
 def address_warnings(
@@ -353,10 +368,10 @@ def address_warnings(
             if not (other := declared.get(url["name"])):
                 continue
             if other.name not in callees:
-                fix = Advice(f"add {other.name} to the calls of {service.name}")
+                fix = Instructions(f"add {other.name} to the calls of {service.name}")
                 yield place, f"uses {url[0]}, which the network policy will block", fix
             elif int(url["port"] or 80) not in (80, other.port, *other.expose):
-                fix = Advice(f"write http://{other.name}, which routes to port {other.port}")
+                fix = Instructions(f"write http://{other.name}, which routes to port {other.port}")
                 yield place, f"uses {url[0]}, but that service does not expose this port", fix
 
 
@@ -390,7 +405,7 @@ def _requests_root(key: str, value: object) -> bool:
 def _patched_containers(service: Service) -> Iterator[Error]:
     place = ("patch", "containers")
     containers = service.patch.get("containers", [])
-    fix = Advice(f"write containers: [{{ name: {service.name}, … }}]")
+    fix = Instructions(f"write containers: [{{ name: {service.name}, … }}]")
     if not isinstance(containers, list) or not all(isinstance(c, dict) for c in containers):
         yield place, "must be a list of containers", fix
         return

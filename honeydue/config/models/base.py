@@ -35,11 +35,11 @@ _CAUSES: Final = {
 """Replacements for the pydantic messages that mention Python types."""
 
 
-class Advice(str):
+class Instructions(str):
     """Instructions for fixing a validation error.
 
     An error can include a suggested fix. If the fix is a plain string, it is shown as the value in
-    a `pulumi config set` command. If it is an `Advice`, its text is printed instead of that
+    a `pulumi config set` command. If it is an `Instructions`, its text is printed instead of that
     command, with `{stack}` replaced by the stack name.
     """
 

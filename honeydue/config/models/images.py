@@ -12,7 +12,7 @@ from honeydue.config.models.base import Folder, Secret, Section, text
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
 Digests = dict[str, Digest]
 """The digests of the built images, indexed by `Build.key`."""
-Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
+RegistryNamespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
 UserName = Annotated[str, text(r"[^\s:]+", "a registry user name")]
 
 
@@ -39,7 +39,7 @@ class RegistryAuth(Section):
 class Registry(Section):
     """honeydue:registry: where builds push their images."""
 
-    namespace: Namespace
+    namespace: RegistryNamespace
     """Registry user or organization that owns the images."""
     token: Secret
     """Registry token with push access."""

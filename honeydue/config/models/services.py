@@ -62,7 +62,9 @@ DatabaseForm = Annotated[
 ServiceName = Annotated[str, text(SERVICE_NAME, "a service name")]
 VariableName = Annotated[str, text(validators.VARIABLE, "a variable name")]
 Variables = dict[Annotated[str, text(r"[A-Za-z_][\w.-]*", "a variable name")], Text]
-Image = Annotated[str, text(IMAGE, "<name>:<tag>@sha256:<digest>, because tags are mutable")]
+ImageReference = Annotated[
+    str, text(IMAGE, "<name>:<tag>@sha256:<digest>, because tags are mutable")
+]
 AbsolutePath = Annotated[
     str, text(r"/[^\s:]*", "a path that begins with /"), AfterValidator(posixpath.normpath)
 ]
@@ -256,7 +258,7 @@ class ServiceConfig(Section):
     """Builds the image from a Dockerfile. `{}` builds the one in the repository root. Set exactly
     one of `build`, `image` and `extends`."""
     image: Annotated[
-        Image | None, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
+        ImageReference | None, Traits(extends="inherit", pre_deploy=True, cron=True, hashed=False)
     ] = None
     """Existing image to run, pinned by digest: `name:tag@sha256:digest`."""
     extends: Annotated[

@@ -17,7 +17,7 @@ from honeydue.health.urls import LOGIN_HEADER
 from honeydue.release.history.record import KEPT, Record
 from honeydue.release.history.release import Release
 from honeydue.release.history.revision import Revision
-from honeydue.release.history.switch import Progress, Switch
+from honeydue.release.history.switch import Switch, SwitchProgress
 
 
 class History(Record):
@@ -25,13 +25,13 @@ class History(Record):
 
     newest_in_cluster: int = 0
     """The highest revision number on a Deployment. It is not stored, and 0 until it was read."""
-    switch_record: Progress | None = None
+    switch_record: SwitchProgress | None = None
     """The cluster's record of an `ops database switch`. It is not stored here either."""
 
     def with_newest_in_cluster(self, number: int) -> History:
         return self.model_copy(update={"newest_in_cluster": number})
 
-    def with_switch(self, progress: Progress | None) -> History:
+    def with_switch(self, progress: SwitchProgress | None) -> History:
         return self.model_copy(update={"switch_record": progress})
 
     def source_of(self, revision: Revision) -> Revision:
@@ -99,14 +99,14 @@ class History(Record):
         return [*(run for run in self.attempts_since_deployed if run.number < since), *later]
 
     @property
-    def unfinished_switch(self) -> Progress | None:
+    def unfinished_switch(self) -> SwitchProgress | None:
         """The cluster's record of a switch. Without one, the last switch among unfinished runs."""
         runs = [run for run in self.attempts_since_deployed if run.action == "switch"]
         if self.switch_record or not runs:
             return self.switch_record
         run = runs[-1]
         wanted = self.switch_to(self.release_of(run), str(run.code_of or run.commit))
-        return Progress(switch=wanted, database=run.database, revision=run.number)
+        return SwitchProgress(switch=wanted, database=run.database, revision=run.number)
 
     def switch_to(self, release: Release, code: str) -> Switch:
         """Return the arguments of a switch to this release's database.

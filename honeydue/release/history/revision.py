@@ -21,7 +21,7 @@ Action = Literal[
     "infrastructure",
     "targeted",
 ]
-Status = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
+RevisionStatus = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
 Phase = Literal["infrastructure", "backup", "migration", "rollout", "verification"]
 
 
@@ -46,7 +46,7 @@ class Revision(Stored):
 
     # What the run was, and how it ended
     action: Action
-    status: Status
+    status: RevisionStatus
     changed: tuple[str, ...] = ()
 
     # The release that it deployed

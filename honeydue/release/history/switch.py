@@ -43,7 +43,7 @@ class Switch(Stored):
         )
 
 
-class Progress(Stored):
+class SwitchProgress(Stored):
     """How far a switch has come. Its other steps are safe to repeat."""
 
     switch: Switch
@@ -58,18 +58,18 @@ class Progress(Stored):
         return not (self.has_emptied_redis or self.switch.keep_redis)
 
 
-def read(cluster: Cluster) -> Progress | None:
+def read(cluster: Cluster) -> SwitchProgress | None:
     """Return the record, or None if no switch is unfinished. Raises OpsError."""
     if not (config_map := cluster.find(ConfigMap, NAME, SYSTEM)):
         return None
     try:
-        return Progress.model_validate_json((config_map.data or {}).get("progress", ""))
+        return SwitchProgress.model_validate_json((config_map.data or {}).get("progress", ""))
     except ValidationError:
         what = f"the ConfigMap {NAME} was not written by `ops database switch`"
         raise OpsError(what, suggest.kubectl(f"delete configmap {NAME}", SYSTEM)) from None
 
 
-def write(cluster: Cluster, progress: Progress) -> None:
+def write(cluster: Cluster, progress: SwitchProgress) -> None:
     data = {"progress": progress.model_dump_json()}
     if cluster.find(ConfigMap, NAME, SYSTEM):
         cluster.patch(ConfigMap, NAME, SYSTEM, data=data)

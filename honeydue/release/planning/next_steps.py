@@ -35,7 +35,7 @@ from honeydue.release.history.history import History
 from honeydue.release.history.origin import CI, Origin
 from honeydue.release.history.release import Release
 from honeydue.release.history.revision import Revision
-from honeydue.release.history.switch import Progress, Switch
+from honeydue.release.history.switch import Switch, SwitchProgress
 from honeydue.release.planning import restore
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import (
@@ -227,7 +227,7 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
     return advice
 
 
-def _during_a_switch(history: History, progress: Progress) -> Advice:
+def _during_a_switch(history: History, progress: SwitchProgress) -> Advice:
     """Only another switch keeps the services from using two databases."""
     steps, deployed = [], history.deployed
     has_failed = any(run.number >= progress.revision for run in history.failures.values())
@@ -242,7 +242,7 @@ def _during_a_switch(history: History, progress: Progress) -> Advice:
     return Advice(steps, is_decision=has_failed)
 
 
-def _switch_back(history: History, progress: Progress) -> Switch:
+def _switch_back(history: History, progress: SwitchProgress) -> Switch:
     deployed = history.restorable[-1]
     has_run = any(
         run.action == "switch" and run.has_started for run in history.attempts_since_deployed

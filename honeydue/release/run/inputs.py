@@ -37,7 +37,7 @@ from honeydue.release.run.replacement import refuse_a_rename, refuse_a_taint
 
 
 @dataclass(frozen=True)
-class Request:
+class RunRequest:
     """The argument with which `ops` runs the program. The defaults are those of `pulumi up`."""
 
     operation: Operation | None = None
@@ -86,7 +86,7 @@ class Inputs:
         return Inputs(operation, settings, history, previous, encrypted_settings(written))
 
 
-def read_inputs(request: Request) -> Inputs:
+def read_inputs(request: RunRequest) -> Inputs:
     """Return the inputs of this Pulumi program. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     _name_the_stack_in_advice(stack)

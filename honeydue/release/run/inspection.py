@@ -35,7 +35,7 @@ class Inspection:
     node_readiness: Mapping[str, bool] | None = None
     newest_revision: int = 0
     live_revisions: Mapping[str, int] = field(default_factory=dict)
-    switch_record: switch.Progress | None = None
+    switch_record: switch.SwitchProgress | None = None
     is_complete: bool = True
     """False if the cluster was unreachable."""
 

@@ -23,7 +23,7 @@ RETRY_ADVICE: Final = "resolve the error, then rerun the command"
 
 
 @dataclass(frozen=True)
-class Progress:
+class JobProgress:
     """A snapshot of a Job and its pods, taken `seconds` after polling started."""
 
     job: Job
@@ -46,7 +46,7 @@ def follow(
     *,
     is_active: Callable[[Sequence[Pod]], bool] = _has_started,
     start_seconds: float = ROLLOUT_SECONDS,
-) -> Iterator[Progress]:
+) -> Iterator[JobProgress]:
     """Yield the Job's progress once a second, up to and including its final state.
 
     Raises OpsError if the Job is deleted, if a permanent error keeps its pod from starting, or if
@@ -59,7 +59,7 @@ def follow(
         if not job or uid_of(job) != uid_of(started):
             raise OpsError(f"the Job for {title} was deleted before it finished", RETRY_ADVICE)
         pods = jobs.pods_of(cluster, job)
-        yield Progress(job, pods, time.monotonic() - started_at)
+        yield JobProgress(job, pods, time.monotonic() - started_at)
         if jobs.has_ended(job):
             return
         if is_active(pods):

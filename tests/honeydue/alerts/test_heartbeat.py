@@ -25,7 +25,7 @@ from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.alerts.heartbeat import CLUSTER_RULES, NAMESPACE_RULES
-from honeydue.alerts.monitor import Alert, Config, Monitor
+from honeydue.alerts.monitor import Alert, Monitor, MonitorConfig
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health import Problem
 from honeydue.health.urls import request_headers
@@ -39,7 +39,7 @@ from tests.support import sampling
 START = datetime(2027, 1, 5, 12, tzinfo=UTC)
 MINUTE = timedelta(minutes=1)
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
-CONFIG = Config(
+CONFIG = MonitorConfig(
     cluster="honeydue",
     stack="prod",
     nodes=["node-1"],

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from tests.support.minimal_stack import Production, environment
 
 pytestmark = pytest.mark.gate
@@ -117,9 +117,9 @@ def test_ops_can_run_the_program_again_after_a_failure(
 ) -> None:
     monkeypatch.setenv("MODE", "fails")
     with pytest.raises(OpsError, match="the migration failed"):
-        stack.stack.engine.up(Request(), message="deploy")
+        stack.stack.engine.up(RunRequest(), message="deploy")
     monkeypatch.setenv("MODE", "new")
-    stack.stack.engine.up(Request(), message="rollback")
+    stack.stack.engine.up(RunRequest(), message="rollback")
     assert set(values(stack).values()) == {"new"}
 
 

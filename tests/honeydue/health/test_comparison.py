@@ -14,11 +14,11 @@ import pytest
 from hypothesis import given, strategies
 
 from honeydue.health.comparison import OVERTIME_SECONDS, QUIET_SECONDS, Baseline, Trial, p_value
-from honeydue.health.requests import Counts, Outcome, Request, users_get_errors
+from honeydue.health.requests import Counts, Request, RequestOutcome, users_get_errors
 from tests.support import sampling
 
 START: Final = datetime(2026, 12, 1, 3, tzinfo=UTC)
-Response = tuple[Outcome, float, str]
+Response = tuple[RequestOutcome, float, str]
 """The outcome, the seconds and the path."""
 Behaviour = Callable[[float, bool, random.Random], Response]
 """Takes the seconds since the first new pod was ready, and whether the pod is new."""
@@ -170,7 +170,9 @@ def test_neither_a_quiet_service_nor_a_fix_waits_for_the_canary(
     assert median(result.canary_seconds for result in results) <= QUIET_SECONDS
 
 
-def requests(count: int, outcome: Outcome, path: str = "/", second: int = 0) -> list[Request]:
+def requests(
+    count: int, outcome: RequestOutcome, path: str = "/", second: int = 0
+) -> list[Request]:
     at = START + timedelta(seconds=second)
     return [Request(at, "", 0, outcome, path=path, client=str(number)) for number in range(count)]
 
@@ -204,7 +206,7 @@ def test_only_an_outage_that_lasts_and_that_no_deploy_has_caused_excuses_failure
 
 
 def any_requests(
-    clients: list[str], outcomes: list[Outcome]
+    clients: list[str], outcomes: list[RequestOutcome]
 ) -> strategies.SearchStrategy[list[Request]]:
     request = strategies.builds(
         Request,
@@ -249,7 +251,9 @@ def test_invariant_18_a_canary_has_a_verdict_after_its_overtime(
 def quiet_traffic(chance: random.Random, sessions_an_hour: int) -> Iterator[Request]:
     """Yield ten minutes of sessions. A scanner and an expired token appear during the deploy."""
 
-    def burst(client: str, at: float, outcomes: list[Outcome], pause: float) -> Iterator[Request]:
+    def burst(
+        client: str, at: float, outcomes: list[RequestOutcome], pause: float
+    ) -> Iterator[Request]:
         for outcome in outcomes:
             at += chance.expovariate(1 / pause)
             path = f"/{chance.randrange(1000 if client == 'scanner' else 5)}"
@@ -262,7 +266,7 @@ def quiet_traffic(chance: random.Random, sessions_an_hour: int) -> Iterator[Requ
             outcomes = [noisy(chance)[0] for _ in range(chance.randint(3, 30))]
             yield from burst(f"user {number}", began, outcomes, 2)
     yield from burst("expired", chance.uniform(0, 60), ["refused"] * 6, 0.5)
-    scan: list[Outcome] = ["failed"] * chance.randint(12, 40)
+    scan: list[RequestOutcome] = ["failed"] * chance.randint(12, 40)
     yield from burst("scanner", chance.uniform(0, 60), scan, 0.3)
 
 

@@ -16,7 +16,7 @@ import pytest
 from honeydue.clients.kubernetes.lock import current
 from ops.cluster import lock
 from ops.cluster.lock import acquire_lock
-from ops.pulumi.backend import Update
+from ops.pulumi.backend import UpdateSummary
 from ops.pulumi.failures import LockedError
 from tests.support.fake_production import LOCKED, FakeProduction
 from tests.support.minimal_stack import Production
@@ -78,7 +78,9 @@ def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
 ) -> None:
     def start_update() -> None:
         prod.pulumi.running_update = "anna"
-        prod.pulumi.history = [Update("update", datetime.now(UTC), "", {}, {}, "in-progress")]
+        prod.pulumi.history = [
+            UpdateSummary("update", datetime.now(UTC), "", {}, {}, "in-progress")
+        ]
 
     def let_time_pass() -> None:
         prod.pulumi.running_since = "25 seconds ago"

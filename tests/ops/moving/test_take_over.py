@@ -20,7 +20,7 @@ from honeydue.local.waiting import wait_until
 from ops.moving import images
 from ops.moving.application import OldApplication
 from ops.moving.coverage import CoverageReport
-from ops.moving.json_cluster import Cluster
+from ops.moving.json_cluster import JsonCluster
 from ops.moving.pods import RunningContainer
 from ops.moving.take_over import TakeOver
 from rehearsal import old as rehearsals
@@ -60,7 +60,7 @@ def result(own_kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Ite
         mock.patch.object(images, "ask", return_value=""),
         mock.patch.object(RunningContainer, "variables", return_value={}),  # There is no `cat`.
     ):
-        old = OldApplication(Cluster(Kubernetes(own_kubeconfig)), [HOST], tls=False)
+        old = OldApplication(JsonCluster(Kubernetes(own_kubeconfig)), [HOST], tls=False)
         imported = TakeOver(
             old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
         )

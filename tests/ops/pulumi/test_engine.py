@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.failures import StalePlanError, UpdateError
 from tests.support.fake_production import SERVER, FakeProduction
 from tests.support.fake_pulumi import resource, urn
@@ -28,7 +28,7 @@ def test_an_update_does_not_overwrite_a_run_that_the_command_has_not_seen(
     interfere(prod)
 
     with pytest.raises(StalePlanError):
-        stack.engine.up(Request(), message="mine")
+        stack.engine.up(RunRequest(), message="mine")
 
     assert not prod.pulumi.updates
 
@@ -44,4 +44,4 @@ def test_the_error_of_a_provider_that_lost_its_api_server_names_the_node(
     prod.pulumi.failing_urn = urn("kubernetes:apps/v1:Deployment", "admin")
 
     with pytest.raises(UpdateError, match=r"API server on honeydue-2: .* handshake timeout"):
-        prod.stack.engine.up(Request(), message="mine")
+        prod.stack.engine.up(RunRequest(), message="mine")

@@ -21,7 +21,7 @@ from honeydue.local import processes
 from honeydue.local.local_files import save_file
 from honeydue.release.history import store
 from honeydue.release.history.history import History
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.setup import answers, staging
@@ -98,7 +98,7 @@ def test_pulumi_errors_include_a_fix(
     (production.folder / "bin" / "pulumi").write_text("#!/bin/sh\necho v3.100.0\n")
     (production.folder / "bin" / "pulumi").chmod(0o755)
     with pytest.raises(OpsError, match="too old"):
-        production.stack.engine.preview(Request())
+        production.stack.engine.preview(RunRequest())
 
 
 @pytest.mark.gate
@@ -106,7 +106,7 @@ def test_state_import_refuses_after_a_concurrent_change(production: Production) 
     read = production.stack.backend.export()
     production.stack.backend.replace_state(read)  # nothing has changed
     production.stack.settings.set("honeydue:release", "bbbbbbb")
-    production.stack.engine.up(Request(), message="somebody else's")
+    production.stack.engine.up(RunRequest(), message="somebody else's")
     newer = production.stack.backend.export()
     with pytest.raises(OpsError, match="has changed since it was read"):
         production.stack.backend.replace_state(read)
@@ -121,7 +121,7 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
     def somebody_stores(history: History) -> None:
         stash = f'pulumi.Stash("revision-finished", input={store.encode(history, 1)})'
         file.write_text(program + stash)
-        production.stack.engine.up(Request(), message="somebody else's")
+        production.stack.engine.up(RunRequest(), message="somebody else's")
 
     def somebody_is_killed() -> None:
         state = json.loads(production.state.read_text())
@@ -140,9 +140,9 @@ def test_an_update_refuses_a_state_that_the_command_has_not_read(production: Pro
             assert draft.outputs()["release"] == "aaaaaaa"
             interfere()
             with pytest.raises(StalePlanError):
-                draft.engine.up(Request(), message="mine")
+                draft.engine.up(RunRequest(), message="mine")
         assert draft.history().revisions == deployed.revisions
-        draft.engine.up(Request(), message="again")
+        draft.engine.up(RunRequest(), message="again")
         assert draft.outputs()["release"] == "bbbbbbb"
 
 
@@ -153,9 +153,9 @@ def test_the_program_shares_its_exports_with_the_command(production: Production)
     stack = production.stack
     stack.history()
     with mock.patch.object(processes, "run", wraps=processes.run) as run:
-        stack.engine.preview(Request())
+        stack.engine.preview(RunRequest())
         assert run.call_count == 0
-        stack.engine.up(Request(), message="")
+        stack.engine.up(RunRequest(), message="")
         assert run.call_count == 1
 
 

@@ -21,7 +21,7 @@ from honeydue.release.planning.plan import Plan
 from ops.cluster.losses import Losses
 from ops.cluster.survey import Survey
 from ops.rebuild import steps
-from ops.rebuild.facts import Account, Facts, Subject, Vendors
+from ops.rebuild.facts import Account, Facts, Subject, VendorFacts
 from ops.rebuild.options import Options
 from ops.rebuild.plan import RebuildPlan, plan_rebuild
 from ops.vendors.dns import renames_to_take_out
@@ -99,7 +99,7 @@ def any_facts(draw: strategies.DrawFn) -> Facts:
     errors = {subject: DOWN for subject in (Subject.DOWNLOADS, Subject.BACKUP) if draw(rarely)}
     return Facts(
         survey=survey,
-        vendors=Vendors(account=account, errors=errors),
+        vendors=VendorFacts(account=account, errors=errors),
         release=restore(),
         situation=Situation("prod", restore().history, file=CONFIG),
         servers_in_state=draw(strategies.sampled_from([NAMES, NODES, []])),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.release.preview import losses, show_preview
 from tests.support.fake_production import (
     PRIMARY_IP,
@@ -31,7 +31,7 @@ def test_losing_a_cloud_resource_or_a_key_is_dangerous(
     prod: FakeProduction, op: str, type_: str, is_a_loss: bool
 ) -> None:
     prod.pulumi.steps = [(op, type_, "name")]
-    assert bool(losses(show_preview(prod.stack, Request()))) == is_a_loss
+    assert bool(losses(show_preview(prod.stack, RunRequest()))) == is_a_loss
 
 
 def test_yes_alone_deploys_no_plan_that_deletes_a_server(prod: FakeProduction) -> None:

@@ -16,7 +16,7 @@ from honeydue.diagnostics.diagnosis import Finding, Kind, Objects
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.origin import Origin
-from ops.pulumi.backend import Update
+from ops.pulumi.backend import UpdateSummary
 from ops.status import checks
 from ops.status.snapshot import Snapshot
 from tests.support import releases
@@ -68,7 +68,7 @@ def test_a_stack_file_without_another_clones_change_needs_a_pull(prod: FakeProdu
 def test_drift_that_a_refresh_has_recorded_is_still_reported(
     prod: FakeProduction, changes: dict[Any, int], kinds: list[Kind]
 ) -> None:
-    refresh = Update(
+    refresh = UpdateSummary(
         "refresh", datetime.now(UTC), "", {}, {}, "succeeded", resource_changes=changes
     )
     lines = checks.STACK_CHECKS["the release"](Snapshot(prod.stack, updates=[refresh]))

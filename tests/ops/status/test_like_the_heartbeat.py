@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
-from honeydue.alerts.monitor import Config, Monitor
+from honeydue.alerts.monitor import Monitor, MonitorConfig
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.pods import DECLARED
@@ -109,7 +109,7 @@ def test_both_report_the_same(prod: FakeProduction, case: Case) -> None:
     add_access_log(prod)
     add_api(prod)
     case.fault(prod)
-    config = Config(
+    config = MonitorConfig(
         cluster="honeydue",
         stack="prod",
         nodes=NODES,

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from honeydue.alerts.monitor import Config, Monitor
+from honeydue.alerts.monitor import Monitor, MonitorConfig
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.config.versions import SUPPORTED_UNTIL
 from ops.status import health
@@ -20,7 +20,7 @@ def ago(hours: int) -> str:
 
 def warnings(prod: FakeProduction, about: str) -> list[str]:
     """Return the fixes that status and the heartbeat agree on."""
-    config = Config(
+    config = MonitorConfig(
         cluster="",
         stack="",
         nodes=[],

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.backend import Exported
 from ops.vendors.state import complete_state, forget, note_applied
 from rehearsal.environment import STACK
@@ -52,7 +52,7 @@ def test_a_repair_replaces_revoked_tokens_and_stores_the_new_ones_encrypted(
         {"honeydue:hcloudToken": secure(hcloud), "honeydue:cloudflareToken": secure(cloudflare)}
     )
 
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     for side in ("inputs", "outputs"):
         assert prod.pulumi.named("hcloud")[side] == {"token": hcloud}
@@ -71,7 +71,7 @@ def test_a_repair_refreshes_only_the_vendors_that_respond(
         del prod.network.apps[host]
     before = [entry["urn"] for entry in prod.pulumi.resources]
 
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     assert {type_.partition(":")[0] for type_ in prod.pulumi.refreshed} == refreshed
     assert [entry["urn"] for entry in prod.pulumi.resources] == before
@@ -82,11 +82,11 @@ def test_a_pending_order_is_kept_until_hetzner_can_be_queried(prod: FakeProducti
     prod.interrupt(prod.pulumi.named("honeydue-3"))
     hetzner = prod.network.apps.pop(HETZNER)
     with pytest.raises(OpsError):
-        complete_state(prod.stack, Request())
+        complete_state(prod.stack, RunRequest())
     assert prod.pulumi.pending
 
     prod.network.apps[HETZNER] = hetzner
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     assert (ids(prod.pulumi.resources), prod.pulumi.pending) == (complete, [])
 
@@ -104,9 +104,9 @@ def test_a_lost_state_is_reconstructed_although_the_first_repair_is_killed(
 
     prod.pulumi.exists = killed
     with pytest.raises(KeyboardInterrupt):
-        complete_state(prod.stack, Request())
+        complete_state(prod.stack, RunRequest())
     prod.pulumi.exists = exists
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     assert ids(prod.pulumi.resources) == complete
     assert not [
@@ -121,7 +121,7 @@ def test_a_strangers_server_with_the_same_name_is_not_adopted(prod: FakeProducti
     prod.pulumi.declared = [resource(SERVER, "new", {"name": "of-another-stack", "labels": LABELS})]
 
     with pytest.raises(OpsError, match="stack=prod"):
-        complete_state(prod.stack, Request())
+        complete_state(prod.stack, RunRequest())
 
     assert ids(prod.pulumi.resources) == before
 
@@ -133,7 +133,7 @@ def test_a_server_that_is_in_the_state_is_not_adopted_under_a_second_name(
     before = ids(prod.pulumi.resources)
     prod.pulumi.declared = [resource(SERVER, "renamed", {"name": "honeydue-1", "labels": LABELS})]
 
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     assert ids(prod.pulumi.resources) == before
 
@@ -146,7 +146,7 @@ def test_a_resource_is_not_looked_up_by_a_name_that_is_still_unknown(prod: FakeP
     prod.pulumi.declared = [suffix, server]
     prod.clouds.add_server("unknown", LABELS)
 
-    complete_state(prod.stack, Request())
+    complete_state(prod.stack, RunRequest())
 
     assert ids(prod.pulumi.resources) == before
 
@@ -219,7 +219,7 @@ def test_a_first_up_resumes_after_an_order_that_failed_late(lab: Lab) -> None:
     assert len(lab.differences()) == 1
     code, output = lab.pulumi("preview", f"--stack={STACK}")
     assert (bool(code), "ops repair" in output) == (True, True), output
-    complete_state(lab.stack, Request())
+    complete_state(lab.stack, RunRequest())
     assert lab.up()[0] == 0
     servers = lab.hetzner.app.store.snapshot()["servers"].values()
     bootstraps = {server["name"]: "FOUNDER=true\n" in server["user_data"] for server in servers}

@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
-from honeydue.release.run.inputs import Request
+from honeydue.release.run.inputs import RunRequest
 from ops.vendors.state import complete_state
 from rehearsal.fakes import ZONES
 from tests.rehearsal.clouds.contract import Contract
@@ -27,10 +27,10 @@ def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> No
         stack = lab.stack
         stack.settings.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
         stack.settings.set("honeydue:dns.adminHosts", ["admin"])
-        stack.engine.preview(Request())
-        stack.engine.up(Request(), message="first")
+        stack.engine.preview(RunRequest())
+        stack.engine.up(RunRequest(), message="first")
         lab.forget("hcloud:", "cloudflare:")
-        complete_state(stack, Request())
+        complete_state(stack, RunRequest())
         assert not lab.differences()
 
         hetzner, cloudflare = Hetzner("h" * 64), Cloudflare("c" * 40, *ZONES)
