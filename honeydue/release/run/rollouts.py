@@ -47,7 +47,7 @@ class Rollouts:
     @property
     def identities(self) -> dict[str, list[str]]:
         """The `rollout.identity` of each finished rollout."""
-        return {name_of(live): rollout.identity(live) for live in self.finished}
+        return {name_of(live): list(rollout.identity(live)) for live in self.finished}
 
     @property
     def under_way(self) -> list[str]:
@@ -184,7 +184,11 @@ class Rollouts:
     def _is_unverified(self, live: Deployment) -> bool:
         """Return True if the Deployment has changed since its last verified rollout."""
         history, name = self._run.plan.history, name_of(live)
-        now, verified = rollout.identity(live), history.rollouts.get(name, [])
-        if now[:2] != rollout.declared_identity(self._run.previous, name):
+        now = rollout.identity(live)
+        declared = rollout.declared_identity(self._run.previous, name)
+        if not (declared and now.has_the_spec_of(declared) and name in history.rollouts):
             return True
-        return now != verified if history.attempts_since_deployed else now[:2] != verified[:2]
+        verified = rollout.Identity(*history.rollouts[name])
+        if history.attempts_since_deployed:
+            return now != verified
+        return not now.has_the_spec_of(verified)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from lightkube.models.apps_v1 import DeploymentStatus
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
@@ -47,15 +47,29 @@ TEMPLATE_HASH: Final = "pod-template-hash"
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
 
-def identity(deployment: Object) -> list[str]:
-    """Return what identifies a rollout: the UID, and the `SPEC_HASH` and revision annotations."""
-    return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
+class Identity(NamedTuple):
+    """What identifies a rollout. The history stores it as a list, in this order."""
+
+    uid: str = ""
+    spec_hash: str = ""
+    revision: str = ""
+    """Kubernetes' own number, which also changes after `kubectl rollout restart`."""
+
+    def has_the_spec_of(self, other: Identity) -> bool:
+        return (self.uid, self.spec_hash) == (other.uid, other.spec_hash)
 
 
-def declared_identity(previous: State, name: str) -> list[str | None]:
-    """Return a Deployment's UID and `SPEC_HASH` annotation from Pulumi's state before this run."""
+def identity(deployment: Object) -> Identity:
+    return Identity(
+        uid_of(deployment), annotation(deployment, SPEC_HASH), annotation(deployment, _REVISION)
+    )
+
+
+def declared_identity(previous: State, name: str) -> Identity | None:
+    """Return a Deployment's identity in Pulumi's state before this run, without its `revision`."""
     meta = declared_metadata(previous, name)
-    return [meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)]
+    uid, spec_hash = meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)
+    return None if uid is None or spec_hash is None else Identity(uid, spec_hash)
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> dict[str, int]:
