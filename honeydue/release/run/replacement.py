@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 import pulumi
@@ -79,15 +80,22 @@ class _Identity(NamedTuple):
         return _Identity(type_.rpartition(":")[2], metadata.get("namespace"), metadata.get("name"))
 
 
-class ReplacementGuard:
-    """Refuses to create a Kubernetes object that Pulumi's state already has.
+def refuse_replacements(
+    api: pulumi.Output[Cluster], previous: State, drifts: Sequence[detection.Drift]
+) -> None:
+    """Refuse to create any Kubernetes object, declared from now on, that the state already has.
 
-    It adds a `before_create` hook to each object that is declared from now on. Pulumi does not
-    create a resource that has an alias, so that stays allowed.
+    This adds a `before_create` hook to each. Pulumi does not create a resource that has an alias,
+    so that stays allowed.
 
     `protect` would also keep a removed service, and a `before_delete` hook would block a destroy.
     """
+    guard = _Guard(api, previous, drifts)
+    hook = pulumi.ResourceHook("keep", guard.refuse, pulumi.ResourceHookOptions(on_dry_run=True))
+    amend_all(partial(guard.add_hook, hook))
 
+
+class _Guard:
     def __init__(
         self, api: pulumi.Output[Cluster], previous: State, drifts: Sequence[detection.Drift]
     ) -> None:
@@ -99,22 +107,17 @@ class ReplacementGuard:
         }
         missing = {drift.urn for drift in drifts if not drift.live}
         self._missing = [entry for entry in self._entries.values() if entry["urn"] in missing]
-        options = pulumi.ResourceHookOptions(on_dry_run=True)
-        self._hook = pulumi.ResourceHook("keep", self._refuse, options)
-        amend_all(self._guard)
 
-    def _guard(self, args: Declaration) -> Amendment | None:
+    def add_hook(self, hook: pulumi.ResourceHook, args: Declaration) -> Amendment | None:
         if not args.type_.startswith("kubernetes:"):
             return None
-        options = pulumi.ResourceOptions(
-            hooks=pulumi.ResourceHookBinding(before_create=[self._hook])
-        )
+        options = pulumi.ResourceOptions(hooks=pulumi.ResourceHookBinding(before_create=[hook]))
         if any(_declares(args, entry) for entry in self._missing):
             # `--refresh` must be able to create it, and `--replace` must not delete it afterwards.
             options.delete_before_replace = True
         return Amendment(args.props, args.opts.merge(options))
 
-    async def _refuse(self, args: pulumi.ResourceHookArgs) -> None:
+    async def refuse(self, args: pulumi.ResourceHookArgs) -> None:
         identity = await _identity_of(args)
         if not identity.name or not (entry := self._entries.get(identity)):
             return
