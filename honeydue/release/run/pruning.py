@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Collection, Iterable, Set
+from collections.abc import Collection, Iterable, Iterator, Set
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -62,7 +61,7 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
     `declared` lists the (kind, name) pairs to keep. Objects that an old ReplicaSet references are
     also kept, for `kubectl rollout undo`.
     """
-    in_use = _in_use(cluster)
+    in_use = _references(cluster)
     kinds: list[Any] = [ConfigMap, Secret]
     config_maps, secrets = map_concurrently(cluster.all, kinds)
     for item in [*config_maps, *secrets]:
@@ -73,15 +72,30 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
             cluster.delete(type(item), name)
 
 
-def _in_use(cluster: Cluster) -> str:
-    """Return the JSON of all objects that can reference an image, a ConfigMap or a Secret.
+def _references(cluster: Cluster) -> set[str]:
+    """Return every name and digest that a pod or a pod template refers to.
 
-    Anything whose name appears in this text is in use, and must not be pruned.
+    A service's `patch` can add a reference in any field, so each string counts as one.
     """
     paths = [path(kind) for kind in (ReplicaSet, CronJob, Job, Pod)]
-    return "".join(
-        response.text for response in map_concurrently(partial(cluster.request, "GET"), paths)
-    )
+    responses = map_concurrently(partial(cluster.request, "GET"), paths)
+    strings = _strings_in([response.json["items"] for response in responses])
+    return {_without_repository(string) for string in strings}
+
+
+def _strings_in(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict):
+        yield from _strings_in(list(value.values()))
+    elif isinstance(value, list):
+        for item in value:
+            yield from _strings_in(item)
+
+
+def _without_repository(reference: str) -> str:
+    """Return the digest of an image, and any other reference unchanged."""
+    return reference.rpartition("@")[2]
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
@@ -97,7 +111,8 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
     registry = replace(reader, token=settings.registry.token.get_secret_value())
     releases = history.releases.values()
     commits = {commit for release in releases for commit in release.commits.values()}
-    needed = _in_use(cluster) + json.dumps([release.images for release in releases])
+    stored = (image for release in releases for image in release.images.values())
+    needed = _references(cluster).union(map(_without_repository, stored))
     names = [f"{settings.image_prefix.partition('/')[2]}-{service}" for service in settings.builds]
     try:
         map_concurrently(lambda name: prune_repository(registry, name, commits, needed), names)
@@ -108,10 +123,10 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
         raise OpsError(f"could not delete old images from {registry.server}: {error}") from None
 
 
-def prune_repository(registry: Credentials, name: str, commits: Set[str], needed: str) -> None:
+def prune_repository(registry: Credentials, name: str, commits: Set[str], needed: Set[str]) -> None:
     """Delete unneeded images from one repository of the container registry.
 
-    An image is kept if its tag is one of `commits`, if its digest occurs in the text `needed`, or
+    An image is kept if its tag is one of `commits`, if its digest is `needed`, or
     if it has a manual tag (one that is not a commit hash). Raises RegistryError.
     """
     response = registry.request("GET", f"/v2/{name}/tags/list")
@@ -123,6 +138,5 @@ def prune_repository(registry: Credentials, name: str, commits: Set[str], needed
         for tag in tags - commits
     }
     manually_tagged = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
-    for digest in set(digests.values()) - manually_tagged:
-        if digest not in needed:
-            registry.request("DELETE", f"/v2/{name}/manifests/{digest}")
+    for digest in set(digests.values()) - manually_tagged - {"", *needed}:
+        registry.request("DELETE", f"/v2/{name}/manifests/{digest}")
