@@ -6,7 +6,7 @@ from honeydue.local.processes import keep_awake
 from honeydue.release.run import steps
 from honeydue.release.run.announcement import progress
 from honeydue.release.run.drift_reverter import DriftReverter
-from honeydue.release.run.failure import recording_failure
+from honeydue.release.run.failure import recording_failure, warning_if_abandoned
 from honeydue.release.run.rollouts import Rollouts
 from honeydue.release.run.run import Declared, Run
 from honeydue.release.verification.observation import Verification
@@ -27,7 +27,11 @@ def deploy(run: Run, declared: Declared) -> None:
     drift = DriftReverter(run, declared, cluster)
     verification = Verification(cluster, run.plan, urls.for_canaries, urls.before)
     rollouts = Rollouts(run, declared, cluster, drift, verification)
-    with recording_failure(run, revision, rollouts), cluster.waiting_out_outages(progress()):
+    with (
+        recording_failure(run, revision, rollouts),
+        warning_if_abandoned(run, cluster),
+        cluster.waiting_out_outages(progress()),
+    ):
         steps.enter_cluster(run, declared, drift, verification)
         revision.phase = "rollout"
         steps.roll_out_redis(run, rollouts)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -53,6 +55,27 @@ def recording_failure(
     except Exception as bug:  # Its message may contain a secret.
         _record(revision, rollouts, OpsError(f"a step has raised {type(bug).__name__}"))
         raise
+
+
+@contextmanager
+def warning_if_abandoned(run: Run, cluster: Cluster) -> Iterator[None]:
+    """Warn of a canary if plain `pulumi up` ends the program in this block, as after Ctrl-C.
+
+    Pulumi accepts no more log messages then, but still shows the program's stderr.
+    """
+
+    def warn() -> None:
+        if warning := warning_of_canaries(cluster, run.plan):
+            print(warning, file=sys.stderr)
+
+    if not run.is_from_ops:
+        atexit.register(warn)
+    try:
+        yield
+    except OpsError:  # `recording_failure` adds the warning to it.
+        atexit.unregister(warn)
+        raise
+    atexit.unregister(warn)
 
 
 def _unless_a_node_has_died(run: Run, cluster: Cluster, error: OpsError) -> OpsError:
