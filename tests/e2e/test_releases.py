@@ -127,9 +127,11 @@ def test_the_audit_needs_no_passphrase(operator: Operator) -> None:
     outputs = [audit(operator, block) for block in audit_commands()]
     _, _, running, releases, ports, firewall, people, certificates, plaintext = outputs
     commit, digest = operator.settings()["honeydue:release"], api_image(operator).partition("@")[2]
-    assert re.search(rf"api\t{commit}\trevision \d+\t{digest}", running)
+    assert re.search(rf"api\t{commit}\trevision \d+\t\S+/honeydue\t{digest}", running)
     assert firewall.startswith("last changed 20")
-    deploy = r"\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tbackup \w{8}\tmigration"
+    deploy = (
+        r"\t20\S+\t\S+@\S+\tdeploy\t.*release,secrets.TRIAL\tdatabase \S+\tbackup \w{8}\tmigration"
+    )
     assert re.search(deploy, releases)
     assert re.search(r"rollback\t.*to revision \d", releases)
     assert re.search(r"tcp\t22\t.*\t198.51.100.0/24", ports)

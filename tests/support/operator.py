@@ -215,7 +215,7 @@ class Operator:
     def revisions(self) -> list[dict[str, Any]]:
         """Return the history, oldest first, by running the commands in docs/audit.md."""
         export, extract, *_ = audit_commands()
-        return list(json.loads(self.must("sh", "-ec", f"{export}{extract}cat revisions.json")))
+        return list(json.loads(self.must("sh", "-ec", export + extract)))
 
     def settings(self) -> dict[str, Any]:
         """Return the config from the stack file."""

@@ -15,6 +15,7 @@ import pytest
 from honeydue.config.operation import Operation, Restore
 from honeydue.errors import OpsError
 from honeydue.release.history.store import STASH
+from rehearsal.home import REPOSITORY
 from tests.support.fake_rollout import PATH
 from tests.support.operator import audit_commands
 from tests.support.program import cluster_with, rerun, run
@@ -61,11 +62,11 @@ class Audited:
         (self._folder / "state.json").write_text(
             json.dumps({"deployment": {"resources": resources}})
         )
-        _, extract, query, *_ = audit_commands()
-        script = extract + (query.replace("at now", f"at 2999-01-01T{at}") if at else query)
-        output = subprocess.check_output(["sh", "-ec", script], cwd=self._folder, text=True)
+        query = audit_commands()[2].replace("state.json", str(self._folder / "state.json"))
+        script = query.replace("at now", f"at 2999-01-01T{at}") if at else query
+        output = subprocess.check_output(["sh", "-ec", script], cwd=REPOSITORY, text=True)
         rows = [line.split("\t") for line in output.splitlines()]
-        return [f"{commit} {source}" for name, commit, source, _ in rows if name == service]
+        return [f"{commit} {source}" for name, commit, source, *_ in rows if name == service]
 
 
 def test_the_audit_follows_a_rejected_canary_half_a_deploy_and_a_rollback(
