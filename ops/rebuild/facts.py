@@ -24,7 +24,7 @@ from ops.cluster.observed import Observed
 from ops.cluster.survey import Survey
 from ops.pulumi.stack import Stack
 from ops.rebuild import images
-from ops.rebuild.images import ImageSources
+from ops.rebuild.images import FoundImages
 from ops.rebuild.options import Options
 from ops.vendors import backups, firewall, k3s, tokens
 from ops.vendors.inventory import SERVER
@@ -64,7 +64,7 @@ class VendorFacts:
 
     account: Account | None
     """None if it could not be read."""
-    images: ImageSources = field(default_factory=ImageSources)
+    images: FoundImages = field(default_factory=FoundImages)
     own_address: str = ""
     """This machine's public address, or "" if it is unknown."""
     firewall_blocks: bool = False
@@ -118,7 +118,7 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     )
 
 
-def _with_images(release: Plan, found: ImageSources) -> Plan:
+def _with_images(release: Plan, found: FoundImages) -> Plan:
     unbuilt = [release.settings.builds[name].key(name) for name in found.to_build]
     return replace(release, built=found.digests | dict.fromkeys(unbuilt, f"sha256:{0:064}"))
 

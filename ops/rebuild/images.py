@@ -32,7 +32,7 @@ from ops.vendors.state import forget
 
 
 @dataclass(frozen=True, kw_only=True)
-class ImageSources:
+class FoundImages:
     """Where the images of a rebuild will come from."""
 
     digests: Digests = field(default_factory=dict)
@@ -43,14 +43,14 @@ class ImageSources:
     problems: Sequence[OpsError] = ()
 
 
-def find(settings: Settings, known: Digests, project: Path, *, trusts_tags: bool) -> ImageSources:
+def find(settings: Settings, known: Digests, project: Path, *, trusts_tags: bool) -> FoundImages:
     """Find each image in the registry, and check that the missing ones can be built.
 
     With `trusts_tags`, an image without a known digest is looked up by its commit tag. Anyone who
     can push to the registry could have moved that tag.
     """
     if not (reader := registry.read_only_credentials(settings)):
-        return ImageSources()
+        return FoundImages()
     keys = {name: source.key(name) for name, source in settings.builds.items()}
     digests = {key: known[key] for key in keys.values() if key in known}
     pinned = {
@@ -77,7 +77,7 @@ def find(settings: Settings, known: Digests, project: Path, *, trusts_tags: bool
     if to_build:
         problems += _check_checkouts(settings, to_build, project)
         problems += _check_builder(settings, to_build, reader)
-    return ImageSources(digests=digests, tagged=tagged, to_build=to_build, problems=problems)
+    return FoundImages(digests=digests, tagged=tagged, to_build=to_build, problems=problems)
 
 
 def unavailable_prebuilt(settings: Settings) -> dict[str, str]:

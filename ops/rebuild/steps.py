@@ -176,7 +176,7 @@ class PinImages(RebuildStep):
     """Builds the missing images while the surviving nodes still serve, and pins all digests."""
 
     release: Plan
-    found: images.ImageSources
+    found: images.FoundImages
     options: Options
 
     def describe(self) -> Iterator[Line]:

@@ -29,6 +29,7 @@ from honeydue.clients.kubernetes.objects import (
 from honeydue.cloudflare.check_zone import adopting_the_mode, wrong_mode
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
+from honeydue.config.loading.secrecy import encrypted_settings, secrecy
 from honeydue.config.models import settings
 from honeydue.config.models.dns import DEFAULT_SSL
 from honeydue.config.versions import SUPPORTED_UNTIL
@@ -168,10 +169,11 @@ def _stack_file(snapshot: Snapshot) -> Iterator[Line]:
     file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
     if not (change := changes.difference(history.config, file)):
         return
-    paths = []
+    paths, encrypted = [], encrypted_settings(stack.settings.written())
     for path, new in change.items():
         name = changes.short_name(path)
-        paths.append(f"{name} to {new}" if changes.is_commit(path) else name)
+        is_shown = changes.is_commit(path) and secrecy(path, [new], encrypted) == "plain"
+        paths.append(f"{name} to {new}" if is_shown else name)
     cause = f"the next deploy will change {', '.join(paths[:5])}"
     if len(paths) > 5:
         cause += " …"
@@ -388,9 +390,8 @@ def _drifts_to_report(snapshot: Snapshot) -> list[Drift]:
         return []
     # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
-    for release in history.releases_of(
-        history.attempts_since_deployed
-    ):  # It deletes replaced routes.
+    # Such a run deletes the routes that it has replaced.
+    for release in history.releases_of(history.attempts_since_deployed):
         drifts = [drift for drift in drifts if drift.missing_route in ("", *release.routes)]
     if history.unfinished_switch:
         return [drift for drift in drifts if not drift.is_stopped]

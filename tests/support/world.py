@@ -57,7 +57,7 @@ from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from ops.rebuild.facts import Account, VendorFacts
-from ops.rebuild.images import ImageSources
+from ops.rebuild.images import FoundImages
 from ops.runner import Commands
 from ops.status.health import with_advice
 from tests.support.dns_records import record
@@ -457,7 +457,7 @@ def _lock(*_: object) -> Iterator[None]:
 
 def _vendors(_: Stack, release: Plan, __: object) -> VendorFacts:
     account = None if _current[0].is_hetzner_down else Account(server_names=frozenset())
-    return VendorFacts(account=account, images=ImageSources(digests=dict(release.release.digests)))
+    return VendorFacts(account=account, images=FoundImages(digests=dict(release.release.digests)))
 
 
 def _take_out(*_: object) -> None:
@@ -506,7 +506,7 @@ def install(monkeypatch: pytest.MonkeyPatch) -> None:
         "honeydue.release.history.switch.write": _record_switch,
         "honeydue.release.history.switch.delete": _record_switch,
         "ops.database.downtime.stop_services": _stop_services,
-        "ops.rebuild.images.find": lambda _, known, *__, **___: ImageSources(digests=known),
+        "ops.rebuild.images.find": lambda _, known, *__, **___: FoundImages(digests=known),
         "ops.vendors.dns.take_out": _take_out,
         "ops.vendors.images.map_concurrently": lambda *given: list(map(*given)),
         "ops.vendors.images.parse": lambda _, config: settings_of(config),

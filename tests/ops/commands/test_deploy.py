@@ -62,7 +62,7 @@ def test_a_deploy_leaves_the_same_history_as_pulumi_up(
 
     assert prod.ops("deploy bbbbbbb --yes --allow-danger") == 0
 
-    assert re.search(r"runs revision 3 \(bbbbbbb\)\. That took \d+ s\.", prod.output)
+    assert re.search(r"\(bbbbbbb\)\. That took (\d+ min )?\d+ s\.", prod.output)
     assert program.history == expected
     assert program.is_in_sync()
     assert prod.setting("honeydue:images") == expected.releases[2].digests

@@ -278,7 +278,7 @@ def test_the_servers_keep_running_if_a_build_fails(prod: FakeProduction) -> None
 def test_a_dangerous_release_needs_its_own_consent(prod: FakeProduction) -> None:
     prod.edit({"honeydue:services.api.hosts": ["other"]})
     prod.network.apps["other.myhoneydue.com"] = prod.network.apps[HOST]
-    refuses_to_reinstall(prod, f"{HOST} will be removed", "--from-file")
+    prod.refuses(f"{UNATTENDED} --from-file", f"{HOST} will be removed")
 
     assert prod.ops(f"{UNATTENDED} --from-file --allow-danger") == 0
     assert prod.pulumi.updates[0].config["honeydue:services"]["api"]["hosts"] == ["other"]

@@ -23,7 +23,7 @@ from ops.moving.coverage import CoverageReport
 from ops.moving.json_cluster import JsonCluster
 from ops.moving.pods import RunningContainer
 from ops.moving.take_over import TakeOver
-from rehearsal import old as rehearsals
+from rehearsal import moving as rehearsals
 from rehearsal.traffic.definitions import definitions
 from tests.support import sample
 
