@@ -151,6 +151,8 @@ class FakePulumi:
     """Whether a refresh finds this resource."""
     during_update: Callable[[], object] = lambda: None
     """Runs once the update is recorded. An OpsError fails the update."""
+    warnings: list[list[str]] = field(default_factory=list)
+    """What the program warns of in each of the next previews and updates."""
     failing_urn: str = ""
     """The resource for which that error is reported, if it is a provider's."""
 
@@ -301,6 +303,10 @@ class FakePulumi:
         self.updates.append(update)
 
     def _report_steps(self, on_event: Any) -> None:
+        warnings = self.warnings.pop(0) if self.warnings else []
+        for message in warnings:
+            warning = {"message": message, "severity": "warning", "color": "never"}
+            on_event(_event(diagnosticEvent=warning))
         for op, type_, name in self.steps:
             step = {"op": op, "type": type_, "urn": urn(type_, name), "provider": ""}
             on_event(_event(resourcePreEvent={"metadata": step}))

@@ -201,6 +201,13 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
     assert re.search("(?s)needs a decision.*ops database restore backup2", prod.output)
 
 
+@pytest.mark.usefixtures("program")
+def test_each_warning_of_the_program_is_shown_once(prod: FakeProduction) -> None:
+    prod.pulumi.warnings = [["before", "always"], ["always", "during"]]
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    assert re.findall(r"(?m)(before|always|during)$", prod.output) == ["before", "always", "during"]
+
+
 def go_offline_in_the_deploy(prod: FakeProduction, program: FakeProgram, seconds: float) -> None:
     def go_offline() -> None:
         program.meanwhile = lambda: None

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
-from honeydue.alerts.monitor import Monitor, MonitorConfig
+from honeydue.alerts.monitor import Monitor, MonitorConfig, check_url
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.pods import DECLARED
@@ -95,6 +95,11 @@ CASES: Final = {
     "crashes": Case(kills("api", 3, "Error"), {"api: keeps restarting": URGENT}),
     "no ready pod": Case(no_pods(1, declared=1), {"api: unavailable": URGENT}),
     "scaled to zero": Case(no_pods(0, declared=1), {"api: stopped": URGENT}),
+    "deleted, which status reports as drift": Case(
+        lambda prod: prod.cluster.others.pop("deployments/api"),
+        {},
+        in_the_heartbeat={"api: unavailable": URGENT},
+    ),
     "stopped by its settings or by the move": Case(no_pods(0, declared=0), {}),
     "a dead node, which only status can examine at Hetzner": Case(
         lambda prod: prod.lose("honeydue-2"),
@@ -130,3 +135,9 @@ def test_both_report_the_same(prod: FakeProduction, case: Case) -> None:
     }
     assert of_status == case.in_status
     assert of_heartbeat == (of_status if case.in_the_heartbeat is None else case.in_the_heartbeat)
+
+
+def test_the_heartbeat_pages_for_a_url_without_a_response() -> None:
+    problem = check_url("api", "http://127.0.0.1:9/", [], password=False)
+    assert problem
+    assert (problem.symptom, problem.urgent) == ("fails", True)
