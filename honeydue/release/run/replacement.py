@@ -125,7 +125,8 @@ class _Guard:
             raise OpsError(
                 f"{identity.kind} {identity.name} has a new name or parent in the program, so "
                 f"Pulumi would delete it\n  before: {entry['urn']}\n  now:    {args.urn}",
-                "undo that edit, or add an alias to the options of what you renamed: "
+                f"undo that edit, and run `{suggest.pulumi('up')}`. To keep the new name, then "
+                "repeat the edit with this option on what you renamed: "
                 'aliases=[pulumi.Alias(name="OLD NAME")]',
             )
         if entry in self._missing:
