@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Annotated
 
@@ -166,32 +166,38 @@ def _release(
 
     `draft` is the stack with a temporary settings file that contains the commits to deploy.
     """
-    clock, cluster = Clock(), draft.connect()
+    clock = Clock()
+    waiting = nullcontext() if no_rollback else _waiting_after_a_failure(draft.connect(), clock)
     try:
         if draft.backend.state().pending:
             complete_state(draft, observed.request(operation))
-        with apply.once_deployed(draft, write_file):
+        with apply.once_deployed(draft, write_file), waiting:
             apply.run_up(draft, observed.request(operation), title, clock)
     except UpdateError as error:
-        if no_rollback:
-            raise
-        _wait_for(cluster, clock, error)
         earlier = observed.history.attempts_since_deployed
-        if len(draft.history().attempts_since_deployed) <= len(earlier):
+        if no_rollback or len(draft.history().attempts_since_deployed) <= len(earlier):
             raise
         report(error)
         return _roll_back(draft, clock, no_verify=operation.no_verify)
     return apply.conclude(draft, observed.history, clock, Outcome.DONE)
 
 
-def _wait_for(cluster: Cluster, clock: Clock, failure: OpsError) -> None:
-    """Wait until a rollback can reach the cluster. Raises OpsError if it stays unreachable."""
+@contextmanager
+def _waiting_after_a_failure(cluster: Cluster, clock: Clock) -> Iterator[None]:
+    """If the update fails, wait until we are online, because the state is remote too.
+
+    Raises OpsError if the cluster stays unreachable.
+    """
     try:
-        with cluster.waiting_out_outages(lambda line: clock.say_once(f"to roll back: {line}")):
-            cluster.all(Node)
-    except LostConnectionError:
-        what = f"{failure.what}\n  Nothing was rolled back, because the cluster is unreachable"
-        raise OpsError(what) from None
+        yield
+    except UpdateError as failure:
+        try:
+            with cluster.waiting_out_outages(lambda line: clock.say_once(f"to roll back: {line}")):
+                cluster.all(Node)
+        except LostConnectionError:
+            what = f"{failure.what}\n  Nothing was rolled back, because the cluster is unreachable"
+            raise OpsError(what) from None
+        raise
 
 
 def _write_settings(stack: Stack, commits: Change) -> None:

@@ -13,7 +13,7 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config import stacks
 from honeydue.diagnostics import traffic
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
 from honeydue.images import build
 from honeydue.release.history.history import History
@@ -100,7 +100,10 @@ def once_deployed(stack: Stack, write_file: Callable[[], None]) -> Iterator[None
     try:
         yield
     except (OpsError, KeyboardInterrupt) as error:
-        history = stack.history()
+        try:
+            history = stack.history()
+        except UnreachableError:
+            raise error from None
         is_deployed = any(run.number >= number and run.has_succeeded for run in history.revisions)
         if not is_deployed or isinstance(error, StalePlanError):  # That revision is another run's.
             raise

@@ -153,6 +153,8 @@ class FakePulumi:
     """Runs once the update is recorded. An OpsError fails the update."""
     warnings: list[list[str]] = field(default_factory=list)
     """What the program warns of in each of the next previews and updates."""
+    is_offline: Callable[[], bool] = lambda: False
+    """Whether this machine cannot reach the backend."""
     failing_urn: str = ""
     """The resource for which that error is reported, if it is a provider's."""
 
@@ -169,6 +171,8 @@ class FakePulumi:
                 return real_run(words, **options)
             if words[1] == "version":
                 return subprocess.CompletedProcess(words, 0, self.version.encode())
+            if self.is_offline():
+                return subprocess.CompletedProcess(words, 255, "", "dial tcp: no such host")
             try:
                 return subprocess.CompletedProcess(words, 0, self._cli(words, options["input"]), "")
             except _CliError as error:

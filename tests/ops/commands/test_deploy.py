@@ -215,6 +215,7 @@ def go_offline_in_the_deploy(prod: FakeProduction, program: FakeProgram, seconds
         prod.cluster.later[prod.cluster.clock + seconds] = prod.cluster.health.clear
 
     program.meanwhile = go_offline
+    prod.pulumi.is_offline = lambda: bool(prod.cluster.health)
 
 
 def test_the_automatic_rollback_waits_for_the_cluster(
