@@ -34,6 +34,8 @@ POLL_SECONDS: Final = 1
 REPORT_SECONDS: Final = 5
 _SLOW_POLL: Final = 5
 """How many seconds of one poll's duration count as observation."""
+_BLIND_SECONDS: Final = 10
+"""How long to wait for an unreadable access log."""
 _DRAIN_SECONDS: Final = 3
 """How long Traefik may still send requests to a terminating pod."""
 _YEAR: Final = 365 * 24 * 3600
@@ -95,7 +97,7 @@ class Canary:
         sample, probe = _Sample(self.cluster, name, self.baseline), self.probe
         lines: dict[float, str] = {}
         verdict = "wait"
-        while verdict == "wait" or probe.pending:
+        while verdict == "wait" or probe.pending or 0 < sample.blind_seconds < _BLIND_SECONDS:
             time.sleep(POLL_SECONDS)
             self.check()
             trial = sample.update()
@@ -110,7 +112,7 @@ class Canary:
                 self._reject_path(failure, sample)
         if not _ready_since(sample.new_pods):
             self._reject("it is no longer ready", sample)
-        if not sample.was_read:
+        if sample.blind_seconds:
             raise PlatformError(unreadable_log(name) + self.anyway)
         self._announce(sample.trial, probe)
 
@@ -184,7 +186,8 @@ class _Sample:
         self.new_pods, self._old_pods = rollout.new_and_old_pods(cluster, name)
         since = _ready_since(self.new_pods)  # by the node's clock, like the access log
         self.trial = Trial(baseline=baseline, since=since or datetime.now(UTC), share=1)
-        self.was_read = False
+        self.blind_seconds = 0.0
+        """For how long the access log has been unreadable. The next read catches up."""
         self._read_at = time.monotonic()
         self._polled_at = self._read_at - cluster.lost_seconds
         self._logged: set[Request] = set()
@@ -202,12 +205,11 @@ class _Sample:
         self._own.update(log.own)
         if log.is_complete:
             self._read_at = asked_at
-        if log.is_readable:
-            self.was_read = True
         self.new_pods, self._old_pods = rollout.new_and_old_pods(self._cluster, self._name)
         # We send no requests while we are offline or asleep, so that time does not count.
         now = time.monotonic() - self._cluster.lost_seconds
         elapsed, self._polled_at = min(now - self._polled_at, POLL_SECONDS + _SLOW_POLL), now
+        self.blind_seconds = 0 if log.is_readable else self.blind_seconds + elapsed
         ready_old_pods = sum(is_true(pod, "Ready") for pod in self._old_pods)
         self.trial = replace(
             self.trial,
