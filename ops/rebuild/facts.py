@@ -83,7 +83,10 @@ class Facts:
     has_cluster_in_state: bool = True
     servers_in_state: Sequence[str] = ()
     is_serving: bool = False
-    """True if a public URL is healthy. It is checked only if servers would be erased."""
+    """True if a public URL is healthy, or is hidden by a login or a challenge.
+
+    It is checked only if servers would be erased.
+    """
 
     @property
     def settings(self) -> Settings:
@@ -104,7 +107,7 @@ def observe(stack: Stack, survey: Survey, options: Options) -> Facts:
     is_serving = False
     if survey.losses.servers and options.recreates_cluster(survey.losses):
         results = smoke_test.check_urls(release.settings.services)
-        is_serving = any(not (result.error or result.blocked) for result in results)
+        is_serving = any(result.blocked or not result.error for result in results)
     servers = stack.backend.state().entries(SERVER)
     return Facts(
         survey=survey,

@@ -13,6 +13,7 @@ from unittest import mock
 
 import httpx2
 import pytest
+from werkzeug.wrappers import Response as Page
 
 from honeydue.clients.kubernetes.client import Response
 from honeydue.config.operation import Deploy, Restore
@@ -631,6 +632,9 @@ def test_erasing_a_serving_cluster_needs_consent_and_a_dry_run_does_not(
     prod.pulumi.resources.clear()
     prod.refuses(UNATTENDED, "this cluster is serving users")
     assert re.search("(?s)right backend: .*whoami.*--allow-danger", prod.output)
+
+    prod.network.apps[HOST] = Page(status=403, headers={"cf-mitigated": "challenge"})
+    prod.refuses(UNATTENDED, "this cluster is serving users")
 
 
 def test_the_advice_to_resume_an_erasure_keeps_the_consent(prod: FakeProduction) -> None:
