@@ -39,12 +39,15 @@ def choose_database(stack: Stack, named: str, command: Callable[[str], str]) -> 
     settings, history = stack.settings.checked(), stack.history()
     require_a_database(stack, settings)
     history = history.with_switch(switch.read(stack.connect()))
-    if named:
-        return _settings_of(stack, history, settings, named)
     own, in_use = settings.database_address, databases_in_use(history)
+    servers = {_server(database) for database in in_use}
+    if "/" in named or (named and servers <= {_server(own)}):
+        return _settings_of(stack, history, settings, named)
     if in_use.keys() <= {own}:
         return settings
     in_use.setdefault(own, f"which only {stack.settings.file.name} names")
+    if named:
+        in_use = {f"{_server(other)}/{named}": f"on the server of {other}" for other in in_use}
     steps = [
         Step(f"for {database}, {evidence}", command(shlex.quote(database)))
         for database, evidence in in_use.items()
@@ -53,10 +56,33 @@ def choose_database(stack: Stack, named: str, command: Callable[[str], str]) -> 
     raise OpsError(what, Advice(steps, is_decision=True).render())
 
 
+def require_a_server(history: History, file: Settings, wanted: switch.Switch) -> None:
+    """Raise OpsError if a switch would take its server from a file that predates the last one."""
+    own, release = file.database_address, history.deployed_release
+    if wanted.host or not release or not history.switch_away_from(own):
+        return
+    if _server(own) == _server(release.database):
+        return
+    steps = []
+    for purpose, database, config in (
+        ("for the server in use", release.database, release.settings),
+        ("for the old server", own, file.config),
+    ):
+        direct_host = changes.value(config, changes.DIRECT_HOST) or ""
+        server = {"host": _server(database), "direct_host": direct_host}
+        steps.append(Step(purpose, wanted.model_copy(update=server).command))
+    what = f"nothing was changed: the stack file names {own}, but {release.database} is in use"
+    raise OpsError(what, Advice(steps, is_decision=True).render())
+
+
+def _server(database: str) -> str:
+    return database.partition("/")[0]
+
+
 def _settings_of(stack: Stack, history: History, file: Settings, named: str) -> Settings:
     """Prefer the login of a stored release, because another server may have another password."""
     server, _, name = named.rpartition("/")
-    own_server = file.database_address.partition("/")[0]
+    own_server = _server(file.database_address)
     address = f"{server or own_server}/{name}"
     for release in history.releases_of(reversed(history.revisions)):
         if release.database == address != file.database_address:

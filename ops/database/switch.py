@@ -22,7 +22,7 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.summary import Line, render
 from honeydue.release.workloads import database_runs
 from ops.cluster.observed import Observed
-from ops.database import downtime, psql, target
+from ops.database import downtime, in_use, psql, target
 from ops.pulumi.stack import Stack
 from ops.rebuild import images
 from ops.release import apply
@@ -87,6 +87,7 @@ def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:
     if settings.move and (settings.move.users, settings.move.worker) != ("new", "new"):
         what = "the old cluster of the move is in use, and would stay on the old database"
         raise OpsError(what, f"finish the move first: {suggest.ops('move')}")
+    in_use.require_a_server(history, settings, wanted)
     revision = target.find_revision(history, wanted.code)
     draft.settings.write(target.database_settings(draft, wanted))
     draft.settings.write(target.code_settings(draft, history, wanted.code, revision))

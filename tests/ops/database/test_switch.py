@@ -179,6 +179,18 @@ def test_a_backup_with_a_stale_file_offers_each_database(
     assert sorted(damaged.events[-2:]) == ["back up app", "back up restored"]
 
 
+def test_a_stale_file_does_not_choose_the_server(prod: FakeProduction, damaged: Damaged) -> None:
+    stale, damaged.has_tables["pg2.vendor.net/app"] = prod.file.read_text(), True
+    assert prod.ops(f"database switch app {GOOD} --host pg2.vendor.net:5432 --yes") == 0
+    prod.file.write_text(stale)
+
+    prod.refuses("database psql --database copy", "--database pg2.vendor.net:5432/copy")
+    prod.refuses(f"database switch app {GOOD} --yes", "pg2.vendor.net:5432/app is in use")
+
+    assert paste(prod, prod.output, after="in use: ") == 1
+    assert "DANGER: pg2.vendor.net:5432/app is already in use" in prod.output
+
+
 def test_psql_names_its_database_and_opens_a_restored_one_on_another_server(
     prod: FakeProduction, damaged: Damaged
 ) -> None:
