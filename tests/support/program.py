@@ -10,7 +10,7 @@ import runpy
 import socket
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -31,7 +31,7 @@ from honeydue.release.workloads import job_runs, rollout
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.home import REPOSITORY
-from tests.support import sample
+from tests.support import sample, shipped
 from tests.support.fake_rollout import FakeRollout
 from tests.support.hetzner_cloud import Running, running
 from tests.support.provider_outputs import vendor
@@ -123,7 +123,7 @@ def rerun(
         live.put(manifest)
         return manifest | {"id": identity}
 
-    with pytest.MonkeyPatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch, chdir(shipped.STACKS):
         _connect(patch, live)
         return record(program, outputs=apply, preview=preview, stack=stack)
 

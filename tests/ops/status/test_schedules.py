@@ -12,7 +12,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from honeydue.diagnostics.diagnosis import Objects
 from ops.setup import staging
 from ops.status import schedules
-from tests.support import sample
+from tests.support import sample, shipped
 from tests.support.fake_cluster import FakeCluster, typed
 
 
@@ -53,7 +53,7 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
 
 
 def test_staging_gets_the_services_with_its_own_hosts() -> None:
-    production = yaml.safe_load(sample.PRODUCTION.read_text())["config"]
+    production = yaml.safe_load(shipped.PRODUCTION.read_text())["config"]
     build = {"path": "../web", "args": {"API": "https://api.myhoneydue.com/v1"}}
     production["honeydue:services"]["web"] = {
         **{"build": build, "port": 80, "replicas": 3, "hosts": ["app.myhoneydue.com"]},
