@@ -154,7 +154,7 @@ def test_logs_and_status_show_the_requests(operator: Operator, user: User) -> No
     lines = result.out.splitlines()
     assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(7)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
-    counted = re.search(r"(?m)^api +([\d,]+)( +\d+){4} ms$", operator.run(*OPS, "status").out)
+    counted = re.search(r"(?m)^api +([\d,]+)( +\d+){5} ms$", operator.run(*OPS, "status").out)
     assert counted
     assert int(counted[1].replace(",", "")) >= 6
 
