@@ -30,7 +30,7 @@ from honeydue.release.history import switch
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
 from honeydue.release.planning import restore
-from ops.pulumi.backend import Backend
+from ops.pulumi.backend import Backend, Exported
 from ops.pulumi.cli import Cli, selected_stack
 from ops.pulumi.engine import Engine, variables
 from ops.pulumi.settings import StackSettings
@@ -111,6 +111,14 @@ class Stack:
     def outputs(self) -> Mapping[str, Any]:
         """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""
         return self.backend.state().outputs
+
+    @contextmanager
+    def editing_the_state(self) -> Iterator[Exported]:
+        """Yield an export of the state, and import it if the block ends without an error."""
+        state = self.backend.export()
+        yield state
+        self.backend.replace_state(state)
+        self.changes.append("the state")
 
     def history(self) -> History:
         return read_history(self.backend.state().resources)

@@ -156,7 +156,5 @@ def forget_builds(stack: Stack, settings: Settings) -> None:
 
     Each has stored its digests, and the new image may have another.
     """
-    state = stack.backend.export()
-    forget(state, names=[f"Command::release{suffix}" for suffix in build_groups(settings)])
-    stack.backend.replace_state(state)
-    stack.changes.append("the state")
+    with stack.editing_the_state() as state:
+        forget(state, names=[f"Command::release{suffix}" for suffix in build_groups(settings)])

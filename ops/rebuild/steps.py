@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -35,7 +35,6 @@ from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.survey import take_survey
-from ops.pulumi.backend import Exported
 from ops.pulumi.failures import StalePlanError, UpdateError
 from ops.pulumi.stack import Stack
 from ops.rebuild import capacity, images
@@ -267,7 +266,7 @@ class DiscardCluster(RebuildStep):
             yield "keys", "will be replaced"
 
     def run(self, context: Context) -> None:
-        with _editing_the_state(context.stack) as state:
+        with context.stack.editing_the_state() as state:
             forget(state, "kubernetes:")
             if self.replaces_keys:
                 forget(state, *KEYS)
@@ -288,7 +287,7 @@ class ReleaseAddresses(RebuildStep):
 
     def run(self, context: Context) -> None:
         names = [name for node in self.nodes for name in capacity.addresses_of(node)]
-        with _editing_the_state(context.stack) as state:
+        with context.stack.editing_the_state() as state:
             forget(state, names=names)
         hetzner = context.stack.settings.hetzner()
         for name in names:
@@ -394,14 +393,6 @@ class CheckHealth(RebuildStep):
         if problems:
             raise OpsError("; ".join(problems))
         context.clock.say_once(f"{stacks.title(stack.name).lower()} is serving again", "green")
-
-
-@contextmanager
-def _editing_the_state(stack: Stack) -> Iterator[Exported]:
-    state = stack.backend.export()
-    yield state
-    stack.backend.replace_state(state)
-    stack.changes.append("the state")
 
 
 def _phases_in(event: EngineEvent) -> Iterator[str]:
