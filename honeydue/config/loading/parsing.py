@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from pydantic import ValidationError
 
 from honeydue.config import release_settings, stacks
+from honeydue.config.changes import short_name
 from honeydue.config.loading import checks, service_parsing
 from honeydue.config.loading.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.models import preset, services, validators
@@ -53,7 +54,7 @@ def parse(
     numbers that YAML changes (010 becomes 8). `is_deploy` adds the rules that a stored release
     need not meet.
     """
-    given = {_short(key): value for key, value in decoded(config).items()}
+    given = {short_name(key): value for key, value in decoded(config).items()}
     declared, service_errors = read_services(stack, given)
     errors = [*encryption_errors(written or {}), *_misparsed_numbers(spelled or {}, given)]
     errors += [
@@ -146,7 +147,7 @@ def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Serv
     This needs no secrets and no other valid setting, so it also works on the stored config of an
     earlier release.
     """
-    given = {_short(key): value for key, value in config.items()}
+    given = {short_name(key): value for key, value in config.items()}
     dns = given["dns"] if isinstance(given.get("dns"), dict) else {}
     zone = str(dns.get("zone"))
     suffix = dns.get("suffix")
@@ -207,7 +208,7 @@ def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
     """Yield errors for plaintext secrets, and for encrypted values that must be plaintext."""
     known = fields(Settings)
     secrets = {place for place, field in known.items() if is_secret(field)}
-    for place, value in leaves({_short(key): section for key, section in written.items()}):
+    for place, value in leaves_of_file(written):
         is_encrypted = isinstance(value, dict)
         if names_in(place) in secrets or place[0] == "secrets":
             if value and not is_encrypted:
@@ -240,7 +241,7 @@ def _misparsed_numbers(
     """Yield errors for unquoted values that YAML parsing changes, such as 010, which becomes 8."""
     sections = ("environment", "services")
     arrived = dict(leaves({name: given.get(name) for name in sections}))
-    for place, spelling in leaves({_short(key): value for key, value in spelled.items()}):
+    for place, spelling in leaves_of_file(spelled):
         number = arrived.get(place)
         is_text = place[0] == "environment" or {"environment", "args", "command"} & set(place[2:])
         is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
@@ -264,8 +265,9 @@ def leaves(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
         yield place, given
 
 
-def _short(key: str) -> str:
-    return key.removeprefix("honeydue:")
+def leaves_of_file(config: Mapping[str, object]) -> Iterator[tuple[Place, object]]:
+    """Return the `leaves` of a stack file's settings, with paths that omit `honeydue:`."""
+    return leaves({short_name(str(key)): section for key, section in config.items()})
 
 
 def _from_json(value: object) -> object:

@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from honeydue.config.changes import Config, short_name
 from honeydue.config.loading.messages import is_secret, sections_in
-from honeydue.config.loading.parsing import leaves
+from honeydue.config.loading.parsing import leaves, leaves_of_file
 from honeydue.config.models.base import names_in
 from honeydue.config.models.services import Middleware
 from honeydue.config.models.settings import Settings
@@ -21,8 +21,9 @@ Secrecy = Literal["plain", "secret", "unknown"]
 
 def encrypted_settings(written: Config) -> frozenset[Names]:
     """Return the settings that this stack file encrypts."""
-    sections = {short_name(str(key)): section for key, section in written.items()}
-    return frozenset(names_in(place) for place, leaf in leaves(sections) if isinstance(leaf, dict))
+    return frozenset(
+        names_in(place) for place, leaf in leaves_of_file(written) if isinstance(leaf, dict)
+    )
 
 
 def secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -> Secrecy:
