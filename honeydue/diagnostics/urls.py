@@ -81,13 +81,13 @@ class UrlResult:
         return self.reached_cluster and not self.blocked
 
     @property
-    def is_silent(self) -> bool:
+    def is_unanswered(self) -> bool:
         """True if it got to Cloudflare but no node responded, as when one of them is dead."""
         return self.connected and (self.timed_out or not self.reached_cluster)
 
     @property
     def has_arrived(self) -> bool:
-        return self.connected and not self.is_silent
+        return self.connected and not self.is_unanswered
 
 
 @waiting_for("the public URLs")

@@ -81,7 +81,7 @@ def is_secret(field: FieldInfo) -> bool:
 
 
 def explain(error: Error, known: Fields, stack: str) -> InvalidSetting:
-    """Convert a validation error to a `InvalidSetting` with a suggested fix.
+    """Convert a validation error to an `InvalidSetting` with a suggested fix.
 
     `known` maps the path of every valid setting to its pydantic field.
     """

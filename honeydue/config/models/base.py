@@ -39,7 +39,7 @@ class Instructions(str):
     """Instructions for fixing a validation error.
 
     An error can include a suggested fix. If the fix is a plain string, it is shown as the value in
-    a `pulumi config set` command. If it is an `Instructions`, its text is printed instead of that
+    a `pulumi config set` command. If it is `Instructions`, its text is printed instead of that
     command, with `{stack}` replaced by the stack name.
     """
 

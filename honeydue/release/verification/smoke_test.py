@@ -248,11 +248,13 @@ class _Series:
         responses = [result for result in self.results if result.is_from_a_pod]
         if has_dead_nodes:
             responses = [response for response in responses if not response.timed_out]
-            silent = list(takewhile(lambda result: result.is_silent, reversed(self.results)))
-            if len(silent) >= streak.IN_A_ROW:
+            unanswered = list(
+                takewhile(lambda result: result.is_unanswered, reversed(self.results))
+            )
+            if len(unanswered) >= streak.IN_A_ROW:
                 return last
             is_too_early = self.needs_a_streak and last.is_measured and len(responses) < _ENOUGH
-            if silent or is_too_early:
+            if unanswered or is_too_early:
                 return None
         if not (self.needs_a_streak and responses):
             is_on_its_way = self.is_new and not last.reached_cluster
