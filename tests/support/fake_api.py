@@ -86,11 +86,6 @@ class FakeApi(FakeCluster):
         for condition in self.listed[node]["status"]["conditions"]:
             condition["status"] = "Unknown"
 
-    def go_offline(self, seconds: float) -> None:
-        """Disconnect the operator's machine from every node, from now on."""
-        self.health = dict.fromkeys(self.listed, NO_RESPONSE)
-        self.later[self.clock + seconds] = self.health.clear
-
     def _sleep(self, seconds: float) -> None:
         assert next(self._sleeps) < _MAX_SLEEPS, "this wait would never end"
         super()._sleep(seconds)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from types import SimpleNamespace
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
@@ -98,6 +98,11 @@ def pod(name: str, where: str, owner: str = "ReplicaSet", **labels: str) -> dict
     }
 
 
+def ago(**duration: float) -> str:
+    """Return a past time as Kubernetes writes it. The arguments are those of `timedelta`."""
+    return f"{datetime.now(UTC) - timedelta(**duration):%Y-%m-%dT%H:%M:%SZ}"
+
+
 @dataclass
 class FakeCluster(Cluster):
     """Three healthy managers, honeydue-1 to -3. Each test injects its own faults."""
@@ -134,6 +139,11 @@ class FakeCluster(Cluster):
         monkeypatch.setattr(failover, "time", time)
         monkeypatch.setattr(waiting, "sleep", self._sleep)
         monkeypatch.setattr(waiting, "monotonic", lambda: self.clock)
+
+    def go_offline(self, seconds: float) -> None:
+        """Disconnect the operator's machine from every node, from now on."""
+        self.health = dict.fromkeys(self.listed, NO_RESPONSE)
+        self.later[self.clock + seconds] = self.health.clear
 
     def _sleep(self, seconds: float) -> None:
         self.clock += seconds

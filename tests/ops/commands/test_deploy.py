@@ -20,7 +20,6 @@ from honeydue.release.planning.summary import render
 from honeydue.release.run.announcement import preview_summary
 from honeydue.release.run.inspection import inspect_cluster
 from ops import cli
-from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import CLOUDFLARE, HETZNER, RECORD, FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
@@ -211,8 +210,7 @@ def test_each_warning_of_the_program_is_shown_once(prod: FakeProduction) -> None
 def go_offline_in_the_deploy(prod: FakeProduction, program: FakeProgram, seconds: float) -> None:
     def go_offline() -> None:
         program.meanwhile = lambda: None
-        prod.cluster.health = dict.fromkeys(prod.cluster.listed, NO_RESPONSE)
-        prod.cluster.later[prod.cluster.clock + seconds] = prod.cluster.health.clear
+        prod.cluster.go_offline(seconds)
 
     program.meanwhile = go_offline
     prod.pulumi.is_offline = lambda: bool(prod.cluster.health)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -20,20 +20,16 @@ from ops.pulumi.backend import UpdateSummary
 from ops.status import checks
 from ops.status.snapshot import Snapshot
 from tests.support import releases
-from tests.support.fake_cluster import FakeCluster, pod, typed
+from tests.support.fake_cluster import FakeCluster, ago, pod, typed
 from tests.support.fake_production import CONFIG, FakeProduction, deployed
 from tests.support.fake_pulumi import secure, with_settings
-
-
-def ago(minutes: float) -> str:
-    return f"{datetime.now(UTC) - timedelta(minutes=minutes):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def running(name: str, log: str = "", minutes: float = 60) -> FakeCluster:
     """Return a cluster with one pod, which started the given minutes ago."""
     item = pod(name, "honeydue-1", **{NAME: name})
-    item["metadata"]["creationTimestamp"] = ago(minutes)
-    container = {"state": {"running": {"startedAt": ago(minutes)}}}
+    item["metadata"]["creationTimestamp"] = ago(minutes=minutes)
+    container = {"state": {"running": {"startedAt": ago(minutes=minutes)}}}
     item["status"] |= {"podIP": "10.42.0.5", "containerStatuses": [container]}
     cluster = FakeCluster(pods=[item])
     cluster.others[f"{name}/log"] = log
@@ -95,7 +91,7 @@ def test_requests_that_hang_until_cloudflare_gives_up_are_blamed_on_their_servic
     prod: FakeProduction, status: int, clients: int, blamed: list[tuple[Kind, str, bool]]
 ) -> None:
     entry = {
-        "StartUTC": ago(2),
+        "StartUTC": ago(minutes=2),
         "Duration": 100e9 if status == 499 else 1e6,
         "DownstreamStatus": status,
         "ServiceAddr": "10.42.0.5:8000",

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
 from typing import Final
 
 import pytest
 from werkzeug.wrappers import Response
 
 from honeydue.clients.kubernetes.client import NAME
-from tests.support.fake_cluster import pod
+from tests.support.fake_cluster import ago, pod
 from tests.support.fake_production import CLOUDFLARE, HOST, REGISTRY, SERVER, FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource
@@ -24,20 +23,18 @@ Fault = Callable[[FakeProduction], object]
 URGENT, WARNING = True, False
 
 
-def ago(days: float) -> str:
-    return f"{datetime.now(UTC) - timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
-
-
 def backups(database: tuple[float, ...] = (20, 0.5), tested: float = 2, lost: str = "") -> Fault:
     """Backups were set up a month ago. The bucket has those of these ages in days, and one test."""
 
     def deploy(prod: FakeProduction) -> None:
         Jobs(prod)
         FakeProgram(prod).up({})
-        prod.pulumi.resources.append(resource("test:CronJob", "database-backup", created=ago(30)))
+        prod.pulumi.resources.append(
+            resource("test:CronJob", "database-backup", created=ago(days=30))
+        )
         snapshots = [("/database", days, "") for days in database] + [("/rows", tested, lost)]
         listed = [
-            {"short_id": "id", "paths": [path], "time": ago(days), "tags": [tag]}
+            {"short_id": "id", "paths": [path], "time": ago(days=days), "tags": [tag]}
             for path, days, tag in snapshots
         ]
         prod.install_tool("restic", f"echo '{json.dumps(listed)}'")
@@ -64,7 +61,7 @@ def cordon(prod: FakeProduction) -> None:
 
 def abandoned_pod(prod: FakeProduction) -> None:
     shell = in_state("shell", "api.run", running={})
-    shell["metadata"]["creationTimestamp"] = ago(1)
+    shell["metadata"]["creationTimestamp"] = ago(days=1)
     prod.cluster.pods.append(shell)
 
 
@@ -90,11 +87,11 @@ def registry_outage(prod: FakeProduction) -> None:
 
 
 def empty_redis(prod: FakeProduction) -> None:
-    redis = in_state("redis", "redis", running={"startedAt": ago(0.1)})
-    redis["metadata"]["creationTimestamp"] = ago(0.1)
+    redis = in_state("redis", "redis", running={"startedAt": ago(days=0.1)})
+    redis["metadata"]["creationTimestamp"] = ago(days=0.1)
     prod.cluster.pods.append(redis)
     prod.cluster.others["redis/log"] = "empty start: there is nothing to copy"
-    prod.cluster.others["services/redis"] = {"metadata": {"creationTimestamp": ago(30)}}
+    prod.cluster.others["services/redis"] = {"metadata": {"creationTimestamp": ago(days=30)}}
     prod.install_tool("kubectl", "")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 import pytest
@@ -14,7 +14,7 @@ from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.pods import DECLARED
 from ops.status import health
-from tests.support.fake_cluster import pod
+from tests.support.fake_cluster import ago, pod
 from tests.support.fake_production import NODES, FakeProduction
 from tests.support.fake_workloads import add_access_log, log_requests
 
@@ -23,17 +23,13 @@ WARNING: Final = "warning"
 Fault = Callable[[FakeProduction], object]
 
 
-def ago(seconds: int) -> str:
-    return f"{datetime.now(UTC) - timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"
-
-
 def add_api(prod: FakeProduction) -> None:
     about = {"name": "api", "namespace": NAMESPACE, "annotations": {DECLARED: '{"replicas": 1}'}}
     spec = {"replicas": 1, "selector": {}, "template": {}}
     status = {"readyReplicas": 1}
     prod.cluster.others["deployments/api"] = {"metadata": about, "spec": spec, "status": status}
     api = pod("api", "honeydue-1", **{NAME: "api"})
-    api["metadata"]["creationTimestamp"] = ago(3600)
+    api["metadata"]["creationTimestamp"] = ago(seconds=3600)
     api["status"]["podIP"] = "10.42.0.5"
     prod.cluster.pods.append(api)
 
@@ -54,9 +50,14 @@ def requests(status: int, seconds: float = 0.1, clients: int = 9) -> Fault:
 
 def kills(name: str, count: int, reason: str = "OOMKilled") -> Fault:
     def kill(prod: FakeProduction) -> None:
-        last = {"reason": reason, "exitCode": 1, "startedAt": ago(70), "finishedAt": ago(60)}
+        last = {
+            "reason": reason,
+            "exitCode": 1,
+            "startedAt": ago(seconds=70),
+            "finishedAt": ago(seconds=60),
+        }
         container = {"ready": True, "restartCount": count, "lastState": {"terminated": last}}
-        container["state"] = {"running": {"startedAt": ago(50)}}
+        container["state"] = {"running": {"startedAt": ago(seconds=50)}}
         pod_of(prod, name)["status"]["containerStatuses"] = [container]
 
     return kill

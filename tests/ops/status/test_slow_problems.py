@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 
@@ -10,12 +10,8 @@ from honeydue.alerts.monitor import Monitor, MonitorConfig
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.config.versions import SUPPORTED_UNTIL
 from ops.status import health
-from tests.support.fake_cluster import pod
+from tests.support.fake_cluster import ago, pod
 from tests.support.fake_production import FakeProduction
-
-
-def ago(hours: int) -> str:
-    return f"{datetime.now(UTC) - timedelta(hours=hours):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def warnings(prod: FakeProduction, about: str) -> list[str]:
@@ -44,14 +40,18 @@ def test_killed_pods_are_one_warning_for_a_day(
 ) -> None:
     for name in ("worker-1", "worker-2"):
         worker = pod(name, "honeydue-1", **{NAME: "worker"})
-        worker["metadata"]["creationTimestamp"] = ago(300)
+        worker["metadata"]["creationTimestamp"] = ago(hours=300)
         if reason == "Evicted":
-            condition = {"type": "Ready", "status": "False", "lastTransitionTime": ago(hours)}
+            condition = {"type": "Ready", "status": "False", "lastTransitionTime": ago(hours=hours)}
             worker["status"] = {"phase": "Failed", "reason": reason, "conditions": [condition]}
         else:
-            last = {"reason": reason, "startedAt": ago(hours + 2), "finishedAt": ago(hours)}
+            last = {
+                "reason": reason,
+                "startedAt": ago(hours=hours + 2),
+                "finishedAt": ago(hours=hours),
+            }
             container = {"ready": True, "restartCount": 200, "lastState": {"terminated": last}}
-            container["state"] = {"running": {"startedAt": ago(hours)}}
+            container["state"] = {"running": {"startedAt": ago(hours=hours)}}
             worker["status"]["containerStatuses"] = [container]
         prod.cluster.pods.append(worker)
     assert len(warnings(prod, "worker")) == count
@@ -61,7 +61,7 @@ def test_the_suggested_upgrade_clears_the_warning_about_missing_patches(
     prod: FakeProduction,
 ) -> None:
     for name, days in (("honeydue-1", 59), ("honeydue-2", 61)):
-        prod.cluster.listed[name]["metadata"]["creationTimestamp"] = ago(24 * days)
+        prod.cluster.listed[name]["metadata"]["creationTimestamp"] = ago(hours=24 * days)
     for node in prod.cluster.listed.values():
         node["status"]["nodeInfo"]["kubeletVersion"] = "v1.36.6+k3s1"  # the newest patch
     assert warnings(prod, "honeydue-2") == ["ops nodes upgrade"]
@@ -72,7 +72,7 @@ def test_the_suggested_upgrade_clears_the_warning_about_missing_patches(
 def test_an_evicted_pod_is_reported_with_the_kubelets_message(prod: FakeProduction) -> None:
     message = 'Usage of EmptyDir volume "tmp" exceeds the limit'
     worker = pod("worker-1", "honeydue-1", **{NAME: "worker"})
-    worker["metadata"]["creationTimestamp"] = ago(1)
+    worker["metadata"]["creationTimestamp"] = ago(hours=1)
     worker["status"] = {"phase": "Failed", "reason": "Evicted", "message": message}
     prod.cluster.pods.append(worker)
     findings = health.read(prod.stack).findings
