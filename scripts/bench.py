@@ -220,10 +220,12 @@ def commit_a_change(operator: Operator) -> None:
 def measure_releases(operator: Operator, results: Results) -> None:
     # `ops deploy` skips its preview only if nothing but commits has changed since the last deploy.
     # So an untimed deploy applies this setting, and all deploys precede the rollbacks.
+    print("Deploying the settings, which is not timed", flush=True)
     operator.edit("honeydue:verifySeconds", lambda _: "60")
     commit_a_change(operator)
     operator.must(*DEPLOY, "--no-verify")
 
+    print("Timing a verified deploy", flush=True)
     commit_a_change(operator)
     with User(operator).requesting(["/"], per_second=3):
         results.phases = phases_of(timed(operator, *DEPLOY))
