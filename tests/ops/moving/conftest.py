@@ -19,6 +19,14 @@ def clusters(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> TwoCluste
 
 
 @pytest.fixture
+def moved(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> TwoClusters:
+    """Provide a finished move: the new cluster has the users and runs the worker."""
+    both = TwoClusters(prod, monkeypatch)
+    both.start_after_the_move()
+    return both
+
+
+@pytest.fixture
 def with_redis(
     prod: FakeProduction, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[TwoClusters]:

@@ -36,14 +36,6 @@ from tests.support.redis import LocalRedis
 QUEUE: Final = "asynq:{default}:pending"
 
 
-@pytest.fixture
-def moved(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> TwoClusters:
-    """Provide a finished move: the new cluster has the users and runs the worker."""
-    both = TwoClusters(prod, monkeypatch)
-    both.start_after_the_move()
-    return both
-
-
 def serving(prod: FakeProduction) -> list[Any]:
     return [record["content"] for record in prod.snapshot()["records"] if record["name"] == HOST]
 

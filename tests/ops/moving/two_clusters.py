@@ -74,6 +74,7 @@ case "$*" in
   *KEYS*asynq:\\*) ;;
   *"old-redis"*" 0 export") echo 'copy from old' >> {folder}/steps; echo '{exported}' ;;
   *"new-redis"*" 0 export") echo 'copy from new' >> {folder}/steps; echo '{exported}' ;;
+  *" 0 count") cat {folder}/tasks ;;
   *" 0 digests") echo '{exported}' ;;
   *" 0 import" | *" 0 forget") echo '[]' ;;
   *) exit 1 ;;
@@ -143,6 +144,7 @@ class Side:
     def scale(self, service: str, replicas: int) -> None:
         spec = self.objects["deployments"][service]["spec"]
         spec["replicas"] = replicas
+        self.objects["deployments"][service]["status"] = {"readyReplicas": replicas}
         prefix = f"{self.name}-{service}-"
         self.objects["pods"] = {
             name: pod for name, pod in self.objects["pods"].items() if not name.startswith(prefix)
@@ -225,6 +227,7 @@ class TwoClusters:
         self._prod = prod
         self._steps = prod.folder / "steps"
         self._steps.touch()
+        self.queue_tasks(0)
         self._steps_left: int | None = None
         self.observe: Callable[[], None] = lambda: None
         """Called before each step: a change to a cluster, a Redis import, or a wait."""
@@ -289,6 +292,10 @@ class TwoClusters:
         finally:
             self._steps_left = None
         return False
+
+    def queue_tasks(self, count: int) -> None:
+        """Make the fake Redis report this number of waiting tasks."""
+        (self._prod.folder / "tasks").write_text(f"[{count}]\n")
 
     def findings(self) -> list[Finding]:
         """Return the problems with the move that `ops status` reports."""

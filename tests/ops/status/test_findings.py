@@ -1,150 +1,310 @@
-"""Each finding of `ops status` that no other fast test shows has a row here.
+"""Each finding of `ops status` and of the heartbeat has a row here, so none can vanish unnoticed.
 
-test_like_the_heartbeat.py has those that the heartbeat reports too.
+The kinds of pod failure are rows of test_diagnosis.py, and the move has a table of its own.
 """
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable
-from typing import Final
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from email.message import Message
+from functools import partial
+from io import BytesIO
+from typing import Final, NamedTuple
+from urllib.error import HTTPError
 
+import httpx2
 import pytest
-from werkzeug.wrappers import Response
 
-from honeydue.clients.kubernetes.client import NAME
-from tests.support.fake_cluster import ago, pod
-from tests.support.fake_production import CLOUDFLARE, HOST, REGISTRY, SERVER, FakeProduction
-from tests.support.fake_program import FakeProgram
+from honeydue.alerts.expiries import expiries
+from honeydue.alerts.monitor import Monitor, MonitorConfig
+from honeydue.config.versions import SUPPORTED_UNTIL
+from honeydue.suggest import Shell
+from rehearsal.clouds.http import Listener
+from tests.ops.status import faults
+from tests.ops.status.faults import Fault
+from tests.support.fake_production import (
+    CLOUDFLARE,
+    HETZNER,
+    HOST,
+    NODES,
+    REGISTRY,
+    SERVER,
+    FakeProduction,
+)
 from tests.support.fake_pulumi import resource
-from tests.support.fake_workloads import Jobs, add_access_log, add_deployment, in_state
+from tests.support.fake_workloads import add_database
 
-Fault = Callable[[FakeProduction], object]
-URGENT, WARNING = True, False
-
-
-def backups(database: tuple[float, ...] = (20, 0.5), tested: float = 2, lost: str = "") -> Fault:
-    """Backups were set up a month ago. The bucket has those of these ages in days, and one test."""
-
-    def deploy(prod: FakeProduction) -> None:
-        Jobs(prod)
-        FakeProgram(prod).up({})
-        prod.pulumi.resources.append(
-            resource("test:CronJob", "database-backup", created=ago(days=30))
-        )
-        snapshots = [("/database", days, "") for days in database] + [("/rows", tested, lost)]
-        listed = [
-            {"short_id": "id", "paths": [path], "time": ago(days=days), "tags": [tag]}
-            for path, days, tag in snapshots
-        ]
-        prod.install_tool("restic", f"echo '{json.dumps(listed)}'")
-
-    return deploy
+URGENT: Final = "urgent"
+WARNING: Final = "warning"
+BACKUP: Final = "database-backup"
+URL: Final = f"https://{HOST}/"
 
 
-def unreadable_bucket(prod: FakeProduction) -> None:
-    backups()(prod)
-    prod.install_tool("restic", "echo wrong password >&2; exit 12")
+class Row(NamedTuple):
+    title: str
+    severity: str
+    fault: Fault
 
 
-def undeployed_backups(prod: FakeProduction) -> None:
-    Jobs(prod)
-
-
-def invalid_operator(prod: FakeProduction) -> None:
-    prod.edit({"honeydue:operator.apiCidrs": ["nowhere"]})
-
-
-def cordon(prod: FakeProduction) -> None:
-    prod.cluster.listed["honeydue-2"]["spec"] = {"unschedulable": True}
-
-
-def abandoned_pod(prod: FakeProduction) -> None:
-    shell = in_state("shell", "api.run", running={})
-    shell["metadata"]["creationTimestamp"] = ago(days=1)
-    prod.cluster.pods.append(shell)
-
-
-def much_drift(prod: FakeProduction) -> None:
-    for number in range(7):
-        add_deployment(prod, f"service-{number}")["spec"]["replicas"] = 0
-
-
-def run_api(prod: FakeProduction) -> None:
-    digest = (prod.registry / "honeydue-api/aaaaaaa").read_text()
-    (container,) = add_deployment(prod, "api")["spec"]["template"]["spec"]["containers"]
-    container["image"] = f"{REGISTRY}/admin/honeydue-api@{digest}"
-
-
-def lost_image(prod: FakeProduction) -> None:
-    run_api(prod)
-    (prod.registry / "honeydue-api/aaaaaaa").unlink()
-
-
-def registry_outage(prod: FakeProduction) -> None:
-    run_api(prod)
-    del prod.network.apps[REGISTRY]
-
-
-def empty_redis(prod: FakeProduction) -> None:
-    redis = in_state("redis", "redis", running={"startedAt": ago(days=0.1)})
-    redis["metadata"]["creationTimestamp"] = ago(days=0.1)
-    prod.cluster.pods.append(redis)
-    prod.cluster.others["redis/log"] = "empty start: there is nothing to copy"
-    prod.cluster.others["services/redis"] = {"metadata": {"creationTimestamp": ago(days=30)}}
-    prod.install_tool("kubectl", "")
-
-
-def unwritable_redis(prod: FakeProduction) -> None:
-    prod.cluster.pods.append(pod("redis", "honeydue-1", **{NAME: "redis"}))
-    info = "maxmemory:9 used_memory:1 mem_not_counted_for_evict:0 maxmemory_policy:noeviction"
-    prod.install_tool("kubectl", f"printf '%s\\n' {info} aof_last_write_status:err")
-
-
-def never_deployed(prod: FakeProduction) -> None:
-    prod.lose("honeydue-1", "honeydue-2", "honeydue-3")
-    prod.pulumi.resources.clear()
-
-
-CASES: Final[dict[str, tuple[Fault, bool]]] = {
-    "the database's backups: could not be checked": (unreadable_bucket, URGENT),
-    "the database's backup: late": (backups(database=(20, 2)), URGENT),
-    "the database's restore test: late": (backups(tested=9), URGENT),
-    "the database's backups: missing": (backups(database=(0.5,)), URGENT),
-    "the database: lost rows": (backups(lost="people has 0 rows"), URGENT),
-    "backups: not deployed": (undeployed_backups, WARNING),
-    "the firewall: could not be checked": (invalid_operator, WARNING),
-    "a Pulumi update: unfinished": (lambda prod: prod.interrupt(resource(SERVER, "new")), WARNING),
-    f"https://{HOST}/: no response": (lambda prod: prod.network.apps.pop(HOST), URGENT),
-    "Cloudflare's API: could not be checked": (
-        lambda prod: prod.network.apps.update({CLOUDFLARE: Response(status=403)}),
+IN_BOTH: Final = [
+    Row("api: users get errors", URGENT, faults.requests(503)),
+    Row("api: one client gets errors", WARNING, faults.requests(503, clients=1)),
+    Row("api: most requests are slow", WARNING, faults.requests(200, seconds=20)),
+    Row("api: keeps restarting", URGENT, faults.kills("api", 3, "Error")),
+    Row("api: unavailable", URGENT, faults.no_pods(1, declared=1)),
+    Row("api: stopped", URGENT, faults.no_pods(0, declared=1)),
+    Row("api: a pod was OOM-killed in the last day", WARNING, faults.kills("api", 1)),
+    Row("api: a pod was evicted in the last day", WARNING, faults.eviction),
+    Row("traefik: a pod was OOM-killed in the last day", WARNING, faults.kills("traefik", 2)),
+    Row(f"{URL}: fails", URGENT, faults.responds(HOST, 500)),
+    Row(f"{URL}: not checked", WARNING, faults.responds(HOST, 403, {"CF-Mitigated": "challenge"})),
+    Row("Redis: rejects writes", URGENT, faults.redis_info(used_memory=100)),
+    Row("Redis: rejects writes", URGENT, faults.redis_info(aof_last_write_status="err")),
+    Row("Redis: nearly full", WARNING, faults.redis_info(used_memory=92)),
+    Row("Redis's copy: missing", WARNING, faults.redis_info(slave0="")),
+    Row("Redis's copy: lagging", WARNING, faults.redis_info(slave0="state=online,offset=7,lag=9")),
+    Row("Redis's copy: on the same node", WARNING, faults.standby_beside_redis),
+    Row(f"{BACKUP}: job failed", WARNING, faults.cron_job(BACKUP, 0, "Failed")),
+    Row(f"{BACKUP}: job has stopped", WARNING, faults.cron_job(BACKUP, 30, "Complete")),
+    Row(f"{BACKUP}: job has stopped", WARNING, faults.cron_job(BACKUP, 30, "")),
+    Row("honeydue-2's disk: nearly full", WARNING, faults.disk_pressure),
+    Row("honeydue-2's disk: nearly full", WARNING, faults.node_event("FreeDiskSpaceFailed")),
+    Row(
+        "honeydue-2's K3s certificates: expiring",
         WARNING,
+        faults.node_event("CertificateExpirationWarning"),
     ),
-    "DNS: changed": (lambda prod: prod.park("honeydue-2"), URGENT),
-    "honeydue-2: cordoned": (cordon, WARNING),
-    "shell: still running": (abandoned_pod, WARNING),
-    "2 more objects: out of sync": (much_drift, URGENT),
-    "honeydue-api: image is missing": (lost_image, WARNING),
-    "the registry: could not be checked": (registry_outage, WARNING),
-    "Redis: started empty": (empty_redis, WARNING),
-    "Redis: rejects writes": (unwritable_redis, URGENT),
-    "the cluster: missing": (never_deployed, URGENT),
+    Row("honeydue-2: not upgraded for over 60 days", WARNING, faults.old_node),
+    Row("security support for K3s v1.28: expired", WARNING, faults.old_k3s),
+    Row("the database's CA: expiring", WARNING, faults.expiring_database_ca),
+]
+IN_THE_HEARTBEAT: Final = [
+    Row("honeydue-2: down", URGENT, lambda prod: prod.lose("honeydue-2")),
+    Row("api: unavailable", URGENT, lambda prod: prod.cluster.others.pop("deployments/api")),
+    Row(f"{URL}: fails", URGENT, faults.outage(HOST)),
+    Row("Redis: check failed", URGENT, faults.unresponsive_redis),
+    Row("requests: check failed", WARNING, faults.no_traefik),
+    Row("scheduled jobs: check failed", WARNING, faults.forbidden("/cronjobs")),
+    Row("traefik: check failed", WARNING, faults.forbidden("/log")),
+]
+IN_STATUS: Final = [
+    # What could not be checked
+    Row("Pulumi's state: could not be checked", URGENT, faults.unreachable_backend),
+    Row("the cluster: no response", URGENT, faults.unreachable_cluster),
+    Row("Hetzner: could not be checked", WARNING, faults.outage(HETZNER)),
+    Row("the firewall: could not be checked", WARNING, faults.setting("operator.apiCidrs", ["x"])),
+    Row("Cloudflare's API: could not be checked", WARNING, faults.responds(CLOUDFLARE, 403)),
+    Row(
+        "the registry: could not be checked",
+        WARNING,
+        faults.together(faults.built_image, faults.outage(REGISTRY)),
+    ),
+    Row("the database's backups: could not be checked", URGENT, faults.unreadable_bucket),
+    Row(
+        "drift detection: could not be checked",
+        URGENT,
+        faults.together(faults.edited_worker(), faults.forbidden("/ingresses")),
+    ),
+    Row(
+        "pods: could not be checked",
+        URGENT,
+        faults.together(faults.crash_loop("api"), faults.forbidden("/secrets")),
+    ),
+    Row("requests: not checked", URGENT, faults.no_traefik),
+    Row("Redis: not checked", URGENT, faults.unresponsive_redis),
+    # Servers and nodes
+    Row("the cluster: missing", URGENT, faults.never_deployed),
+    Row("the cluster: down", URGENT, faults.half_rebuilt),
+    Row("honeydue-2: lost", URGENT, lambda prod: prod.lose("honeydue-2")),
+    Row("honeydue-2: off", URGENT, lambda prod: prod.power_off("honeydue-2")),
+    Row("honeydue-2: not in service", URGENT, faults.new_server),
+    Row("honeydue-2: down", URGENT, lambda prod: prod.crash("honeydue-2")),
+    Row("honeydue-2: unhealthy", URGENT, faults.crashed_and_parked),
+    Row("honeydue-2: cordoned", WARNING, faults.cordon),
+    Row("`nodes upgrade`: unfinished", URGENT, faults.maintenance("upgrade")),
+    Row("ConfigMap node-maintenance: invalid", WARNING, faults.maintenance("forged")),
+    Row("honeydue-2's disk: 94% full", WARNING, faults.full_disks),
+    Row("honeydue-2's memory: 98% full", WARNING, faults.full_memory),
+    Row("etcd: 61% full", WARNING, faults.large_etcd),
+    Row("Traefik: old settings", WARNING, faults.old_traefik),
+    # The firewall, DNS and the zone
+    Row("the firewall: undeclared rule", WARNING, faults.open_port),
+    Row("DNS: changed", URGENT, lambda prod: prod.park("honeydue-2")),
+    Row("DNS: edited record", URGENT, faults.edited_record),
+    Row("DNS: unknown record", URGENT, lambda prod: prod.clouds.add_record(HOST, "192.0.2.6", "")),
+    Row("the zone: wrong SSL mode", URGENT, faults.wrong_ssl_mode),
+    Row(
+        "the zone: wrong SSL mode",
+        URGENT,
+        faults.together(faults.managed_zone, faults.wrong_ssl_mode),
+    ),
+    Row(f"{URL}: no response", URGENT, faults.outage(HOST)),
+    # Pods, drift and images
+    Row("api: CrashLoopBackOff", URGENT, faults.crash_loop("api")),
+    Row("redis-standby: CrashLoopBackOff", WARNING, faults.crash_loop("redis-standby")),
+    Row("tools/own: CrashLoopBackOff", WARNING, faults.crash_loop("own", namespace="tools")),
+    Row("api: paused for a canary", URGENT, faults.canary),
+    Row("api: most requests are refused", WARNING, faults.requests(404)),
+    Row("cleanup: job failed", URGENT, faults.failed_scheduled_service),
+    Row("shell: still running", WARNING, faults.abandoned_pod),
+    Row("worker: scaled manually", WARNING, faults.edited_worker(replicas=5)),
+    Row("worker: changed manually", URGENT, faults.edited_worker(minReadySeconds=5)),
+    Row("worker: out of sync", WARNING, faults.scaled_by_a_killed_run),
+    Row("cleanup: job has stopped", URGENT, faults.suspended_job),
+    Row("worker: deleted", URGENT, faults.deleted_worker),
+    Row("api: orphaned", URGENT, faults.orphan),
+    Row("2 more objects: out of sync", URGENT, faults.much_drift),
+    Row("honeydue-api: image is missing", WARNING, faults.lost_image),
+    Row("Redis: damaged file", WARNING, faults.redis_logs("damaged file: its end is missing")),
+    Row("Redis: started empty", WARNING, faults.redis_logs("empty start: nothing to copy")),
+    # Pulumi's state, the history and the stack file
+    Row("Pulumi's state: empty", URGENT, lambda prod: prod.pulumi.resources.clear()),
+    Row("Pulumi's state: tainted", WARNING, faults.taint),
+    Row("Pulumi's state: stale", URGENT, faults.stale_state),
+    Row("a Pulumi update: unfinished", WARNING, lambda prod: prod.interrupt(resource(SERVER, "a"))),
+    Row("`pulumi refresh`: not applied", URGENT, faults.refresh),
+    Row("the release of bbbbbbb: failed", WARNING, faults.deploy_that("fails")),
+    Row("the release of bbbbbbb: unfinished", WARNING, faults.deploy_that("is killed")),
+    Row("revision 2 (rebuild): unfinished", WARNING, faults.killed_rebuild),
+    Row(
+        "revision 2 (rebuild): unfinished",
+        WARNING,
+        faults.together(faults.killed_rebuild, faults.outage(HETZNER)),
+    ),
+    Row("the database switch: unfinished", URGENT, faults.killed_switch),
+    Row("the services: on different databases", URGENT, faults.half_moved_to(name="other")),
+    Row(
+        "the services: on different database hosts", WARNING, faults.half_moved_to(host="pool.net")
+    ),
+    Row("Pulumi.prod.yaml: differs from production", WARNING, faults.setting("release", "bbbbbbb")),
+    Row("honeydue:hcloudToken: do not commit", WARNING, faults.setting("hcloudToken", "p" * 64)),
+    # Alerts and backups
+    Row("alerts: not configured", WARNING, faults.setting("alerts", None)),
+    Row("alerts: no heartbeat", WARNING, faults.heartbeat(9)),
+    Row("alerts: not delivered", WARNING, faults.heartbeat(0, urgent="HTTP 404")),
+    Row("backups: not deployed", WARNING, add_database),
+    Row("the database's backup: late", URGENT, faults.backups(database=(20, 2))),
+    Row("the database's restore test: late", URGENT, faults.backups(tested=9)),
+    Row("the database's backups: missing", URGENT, faults.backups(database=(0.5,))),
+    Row("the database: lost rows", URGENT, faults.backups(lost="people has 0 rows")),
+]
+HARMLESS: Final[dict[str, Fault]] = {
+    "successful requests": faults.requests(200),
+    "stopped by its settings or by the move": faults.no_pods(0, declared=0),
+    "a job that has run": faults.cron_job(BACKUP, 0, "Complete"),
+    "a running heartbeat": faults.heartbeat(0),
 }
 
 
-def findings(prod: FakeProduction) -> dict[str, bool]:
-    return {f"{found['about']}: {found['symptom']}": found["critical"] for found in prod.findings()}
+@pytest.fixture(autouse=True)
+def _healthy(prod: FakeProduction) -> None:
+    faults.set_up(prod)
 
 
-@pytest.mark.parametrize("title", CASES)
-def test_a_fault_is_reported_with_its_urgency(prod: FakeProduction, title: str) -> None:
-    fault, is_urgent = CASES[title]
-    add_access_log(prod)
-    fault(prod)
-    assert (title, is_urgent) in findings(prod).items()
+def of_status(prod: FakeProduction) -> dict[str, str]:
+    """Run `ops status`, and return the severity of each finding, by its title."""
+    return {
+        f"{found['about']}: {found['symptom']}": URGENT if found["critical"] else WARNING
+        for found in prod.findings()
+    }
+
+
+def of_the_heartbeat(prod: FakeProduction) -> dict[str, str]:
+    """Run one round of the heartbeat, and return the same as `of_status`."""
+    with serving_redis(prod) as redis, serving_the_host(prod) as url:
+        config = MonitorConfig(
+            cluster="honeydue",
+            stack="prod",
+            nodes=NODES,
+            deployments=["api"],
+            urls=[{"service": "api", "url": url, "expected": [], "password": False}],
+            redis=redis,
+            has_redis_standby=True,
+            expiries=list(expiries(prod.stack.history().config, {}, Shell())),
+            k3s_support=SUPPORTED_UNTIL,
+        )
+        problems = Monitor(config, partial(get, prod)).problems(datetime.now(UTC))
+    return {
+        f"{found.about.replace(url, URL)}: {found.symptom}": URGENT if found.urgent else WARNING
+        for found in problems
+    }
+
+
+def get(prod: FakeProduction, path: str) -> str:
+    """Read from the Kubernetes API. Like the heartbeat's client, this raises urllib's error."""
+    response = prod.network.kubernetes(httpx2.Request("GET", f"https://{NODES[0]}{path}"))
+    if not response.is_success:
+        raise HTTPError(path, response.status_code, "", Message(), BytesIO())
+    return response.text
+
+
+@contextmanager
+def serving_redis(prod: FakeProduction) -> Iterator[tuple[str, int]]:
+    """Respond to one client with the INFO that status reads through `kubectl`."""
+
+    def respond() -> None:
+        connection, _ = server.accept()
+        with connection:
+            connection.recv(1024)
+            connection.sendall((prod.folder / faults.REDIS_INFO).read_bytes())
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=respond, daemon=True).start()
+        yield server.getsockname()
+
+
+@contextmanager
+def serving_the_host(prod: FakeProduction) -> Iterator[str]:
+    """Yield a URL on loopback that responds like the public host."""
+    if HOST not in prod.network.apps:
+        yield "http://127.0.0.1:9/"
+        return
+    listener = Listener(prod.network.apps[HOST]).start()
+    try:
+        yield listener.url
+    finally:
+        listener.stop()
+
+
+def title(row: Row) -> str:
+    return row.title
+
+
+@pytest.mark.parametrize("row", IN_BOTH, ids=title)
+def test_status_and_the_heartbeat_report_the_same(prod: FakeProduction, row: Row) -> None:
+    row.fault(prod)
+    assert of_status(prod) == {row.title: row.severity}
+    assert of_the_heartbeat(prod) == {row.title: row.severity}
+
+
+@pytest.mark.parametrize("row", IN_THE_HEARTBEAT, ids=title)
+def test_the_heartbeat_reports(prod: FakeProduction, row: Row) -> None:
+    row.fault(prod)
+    assert of_the_heartbeat(prod) == {row.title: row.severity}
+
+
+@pytest.mark.parametrize("row", IN_STATUS, ids=title)
+def test_status_reports(prod: FakeProduction, row: Row) -> None:
+    row.fault(prod)
+    assert (row.title, row.severity) in of_status(prod).items()
+
+
+@pytest.mark.parametrize("change", HARMLESS.values(), ids=HARMLESS)
+def test_neither_reports_a_healthy_production(prod: FakeProduction, change: Fault) -> None:
+    change(prod)
+    assert of_status(prod) == {}
+    assert of_the_heartbeat(prod) == {}
 
 
 def test_healthy_backups_are_no_finding(prod: FakeProduction) -> None:
-    add_access_log(prod)
-    backups()(prod)
-    assert findings(prod) == {}
+    faults.backups()(prod)
+    assert of_status(prod) == {}
+
+
+def test_the_heartbeat_ignores_4xx_because_scanners_cause_them(prod: FakeProduction) -> None:
+    faults.requests(404)(prod)
+    assert of_the_heartbeat(prod) == {}
