@@ -30,8 +30,8 @@ from werkzeug.wrappers import Response
 from honeydue.clients.https import trusted_cas
 from honeydue.clients.kubernetes.cluster import shared_client
 from honeydue.config import changes
-from honeydue.config.versions import NODE_IMAGE
-from honeydue.k3s.releases import CARRIED, K3s
+from honeydue.config.versions import NODE_IMAGE, SUPPORTED_UNTIL
+from honeydue.k3s.releases import CARRIED, K3s, minor
 from honeydue.release.history import store
 from honeydue.release.history.history import History
 from ops import cli
@@ -347,6 +347,8 @@ class FakeProduction:
         monkeypatch.setattr(yaml, "SafeLoader", yaml.CSafeLoader)  # Ten times as fast.
         monkeypatch.setattr("ops.pulumi.stack.PROJECT", self.folder)
         monkeypatch.setattr("honeydue.clients.hetzner.OPTIONAL_SECONDS", 600)  # for a busy machine
+        # Otherwise every test would get a warning once the pinned K3s nears its end of life.
+        monkeypatch.setitem(SUPPORTED_UNTIL, f"v1.{minor(CARRIED.version)}", "2099-01-01")
         shared_client.cache_clear()  # Each command is a new process.
 
     def _write_files(self) -> None:
