@@ -12,6 +12,7 @@ from textwrap import indent
 from honeydue import suggest
 from honeydue.clients import registry
 from honeydue.config.changes import IMAGES
+from honeydue.config.models.images import Digests
 from honeydue.config.models.services import prebuilt_images
 from honeydue.config.operation import Deploy, with_skips
 from honeydue.errors import OpsError, UnreachableError
@@ -58,7 +59,8 @@ def run_switch(
             clock = Clock()
             if not is_deployed:
                 downtime.wait_for_earlier_pods(cluster, clock.say_once)
-                _prepare(draft, observed, plan)
+                built = progress.built | _prepare(draft, observed, plan)
+                progress = progress.model_copy(update={"built": built})
                 switch.write(cluster, progress)
                 stack.changes.append("the services")
                 downtime.stop_services(cluster, clock.say_once)
@@ -91,7 +93,9 @@ def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:
     revision = target.find_revision(history, wanted.code)
     draft.settings.write(target.database_settings(draft, wanted))
     draft.settings.write(target.code_settings(draft, history, wanted.code, revision))
-    draft.settings.write({IMAGES: history.known_digests(settings) or None})
+    built = history.unfinished_switch.built if history.unfinished_switch else {}
+    digests = history.known_digests(settings) | built
+    draft.settings.write({IMAGES: digests or None})
     code_of = revision.number if revision else None
     operation = Deploy(action="switch", code_of=code_of, no_backup=True, command=wanted.command)
     return observed.plan(draft, with_skips(operation))
@@ -110,7 +114,11 @@ def _progress(plan: Plan, wanted: Switch) -> SwitchProgress:
         wanted = wanted.model_copy(update={"host": server.host, "direct_host": server.direct_host})
     number = plan.history.next_number
     return SwitchProgress(
-        switch=wanted, database=database, revision=number, has_emptied_redis=is_emptied
+        switch=wanted,
+        database=database,
+        revision=number,
+        has_emptied_redis=is_emptied,
+        built=earlier.built if earlier else {},
     )
 
 
@@ -175,14 +183,17 @@ def _consequences(draft: Stack, plan: Plan, progress: SwitchProgress) -> Iterato
         yield "preDeploy", f"{job.service_name} will run this on the new database: {command}"
 
 
-def _prepare(draft: Stack, observed: Observed, plan: Plan) -> None:
-    """Do the slow work while the services still run, then check that nothing has changed."""
-    settings = plan.settings
+def _prepare(draft: Stack, observed: Observed, plan: Plan) -> Digests:
+    """Do the slow work while the services still run, then check that nothing has changed.
+
+    Return the images that had to be built.
+    """
+    settings, built = plan.settings, {}
     must_build = images.find(settings, settings.images, draft.folder, trusts_tags=False).to_build
     if must_build:
-        draft.settings.write(
-            {IMAGES: images.build_missing(settings, settings.images, draft.folder)}
-        )
+        digests = images.build_missing(settings, settings.images, draft.folder)
+        draft.settings.write({IMAGES: digests})
+        built = {key: new for key, new in digests.items() if new != settings.images.get(key)}
     if draft.backend.state().pending:
         complete_state(draft, observed.request(plan.operation))
     draft.backend.require_no_lock()
@@ -191,6 +202,7 @@ def _prepare(draft: Stack, observed: Observed, plan: Plan) -> None:
     downtime.require_stoppable(draft.connect())
     if must_build:
         images.forget_builds(draft, settings)
+    return built
 
 
 def _write_stack_file(stack: Stack) -> None:

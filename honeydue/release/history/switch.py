@@ -7,12 +7,13 @@ from typing import Final
 
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap
-from pydantic import ValidationError
+from pydantic import Field, ValidationError
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.client import SYSTEM
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.config.models.images import Digests
 from honeydue.errors import OpsError
 from honeydue.release.history.release import Stored
 
@@ -52,6 +53,8 @@ class SwitchProgress(Stored):
     revision: int
     """The number that its deploy will have."""
     has_emptied_redis: bool = False
+    built: Digests = Field(default_factory=dict)
+    """The images that it has built. A lost image can return with another digest."""
 
     @property
     def must_empty_redis(self) -> bool:

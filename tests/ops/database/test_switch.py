@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import re
 import secrets
+from collections.abc import Callable
 
 import pytest
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
+from werkzeug.wrappers import Response
 
 from honeydue.application.annotations import CHANGED_BY
 from honeydue.errors import OpsError
 from honeydue.images.request import BuildRequest
 from honeydue.kubernetes.manifests import labels
-from tests.support.fake_production import FakeProduction
+from tests.support.fake_production import REGISTRY, FakeProduction
 from tests.support.fake_pulumi import resource, secure
 from tests.support.fake_switch import GOOD, Damaged
 
@@ -201,12 +203,25 @@ def test_psql_names_its_database_and_opens_a_restored_one_on_another_server(
     prod.refuses("database psql --database 10.0.0.1/copy", "--database is invalid")
 
 
-@pytest.mark.parametrize("killed_at", ["", "scale", "deploy"])
+@pytest.mark.parametrize(
+    ("killed_at", "meanwhile"),
+    [
+        ("", ""),
+        ("scale", "Docker stops"),
+        ("deploy", "the registry fails"),
+        ("deploy", "the image is lost again"),
+    ],
+)
 def test_a_switch_uses_the_new_digest_of_a_running_commit_whose_image_was_lost(
-    prod: FakeProduction, damaged: Damaged, monkeypatch: pytest.MonkeyPatch, killed_at: str
+    prod: FakeProduction,
+    damaged: Damaged,
+    monkeypatch: pytest.MonkeyPatch,
+    killed_at: str,
+    meanwhile: str,
 ) -> None:
     image = prod.registry / "honeydue-api/bbbbbbb"
     command = "database switch restored 3 --yes"
+    built: list[str] = []
 
     def lose_the_image() -> None:
         image.unlink()
@@ -214,23 +229,29 @@ def test_a_switch_uses_the_new_digest_of_a_running_commit_whose_image_was_lost(
 
     def build(request: BuildRequest) -> dict[str, object]:
         """Like a builder with a cold cache, this produces another digest each time."""
-        image.write_text(f"sha256:{secrets.token_hex(32)}")
-        return {"images": {"api": f"{request.prefix}-api@{image.read_text()}"}}
+        built.append(f"sha256:{secrets.token_hex(32)}")
+        image.write_text(built[-1])
+        return {"images": {"api": f"{request.prefix}-api@{built[-1]}"}}
 
+    faults: dict[str, Callable[[], object]] = {
+        "Docker stops": lambda: prod.install_tool("docker", "exit 1"),
+        "the registry fails": lambda: prod.network.apps.update({REGISTRY: Response(status=503)}),
+        "the image is lost again": lose_the_image,
+    }
     monkeypatch.setattr("honeydue.images.build.main", build)
     for tool in ("git", "docker"):
         prod.install_tool(tool, "")
     lose_the_image()
     if killed_at:
         kill_at(prod, damaged, killed_at, command=command)
-        lose_the_image()
+        faults[meanwhile]()
 
     assert prod.ops(command) == 0
 
     assert not any(
         entry["type"].endswith(":Command") for entry in prod.pulumi.updates[-1].resources
     )
-    rebuilt = image.read_text()
+    rebuilt = built[-1]
     assert damaged.program.history.revisions[-1].images == {"api": rebuilt}
     damaged.program.meanwhile = lambda: None
     damaged.program.edit({"environment.COLOR": "red"})
