@@ -1,4 +1,4 @@
-"""Run examples/extras on Pulumi's mocks."""
+"""Run the shipped examples/extras on Pulumi's mocks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import pulumi
 
-from rehearsal.home import REPOSITORY
+from tests.support import shipped
 from tests.support.recording import Recorded, record
 
 SETTINGS = ("mailServer", "spf", "zone", "zoneId", "accountId")
@@ -27,7 +27,7 @@ def read(_type: str, inputs: Mapping[str, Any]) -> dict[str, Any]:
 def test_the_example_declares_its_records_its_bucket_and_its_object() -> None:
     def program() -> None:
         pulumi.runtime.set_all_config({f"honeydue:{name}": name for name in SETTINGS})
-        runpy.run_path(str(REPOSITORY / "examples/extras/__main__.py"))
+        runpy.run_path(str(shipped.EXTRAS))
 
     extras = record(program, outputs=outputs, call=read, stack="prod")
 

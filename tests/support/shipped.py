@@ -1,4 +1,4 @@
-"""Copies of the stack files as they are shipped. The real ones are the operator's to edit."""
+"""Copies of the files that the operator edits, as they are shipped."""
 
 from __future__ import annotations
 
@@ -8,3 +8,5 @@ from typing import Final
 STACKS: Final = Path(__file__).with_name("stacks")
 PRODUCTION: Final = STACKS / "Pulumi.prod.yaml"
 REHEARSAL: Final = STACKS / "Pulumi.rehearsal.yaml"
+EXTRAS: Final = STACKS / "extras.py"
+"""examples/extras/__main__.py"""
