@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import os
+import re
 import runpy
 import subprocess
 from pathlib import Path
@@ -13,6 +14,8 @@ import httpx
 import pytest
 
 from rehearsal.home import REPOSITORY
+
+PINS = {"redis": "8.2.6", "python": "3.14.8", "postgres": "18.7", "restic": "0.19.1"}
 
 
 def run(command: list[str] | str, folder: Path, **variables: str) -> str:
@@ -29,6 +32,9 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     for name in ("scripts/update.py", "honeydue/config/versions.py"):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text((REPOSITORY / name).read_text())
+    pins = tmp_path / "honeydue/config/versions.py"
+    for image, version in PINS.items():  # The operator may have raised the real ones.
+        pins.write_text(re.sub(rf"/{image}:[\d.]+", f"/{image}:{version}", pins.read_text()))
 
     def registry(request: httpx.Request) -> httpx.Response:
         _, _, version = request.url.path.partition("/manifests/")
@@ -62,7 +68,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     client = functools.partial(httpx.Client, transport=httpx.MockTransport(registry))
     monkeypatch.setattr("httpx.Client", client)
     runpy.run_path(str(tmp_path / "scripts/update.py"))["update_images"]()
-    written = runpy.run_path(str(tmp_path / "honeydue/config/versions.py"))
+    written = runpy.run_path(str(pins))
     images = [written["REDIS_IMAGE"], *written["DATABASE_IMAGES"].values()]
     for image, version in zip(images, ("8.2.99-alpine", "18.10-alpine", "0.19.10"), strict=True):
         assert image.endswith(f":{version}@sha256:{hashlib.sha256(version.encode()).hexdigest()}")
