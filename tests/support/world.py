@@ -91,6 +91,7 @@ SMALL: Final = edited(
         "secrets": {"USERS": USERS},
         "database.host": "db.vendor.net",
         "database.user": "app",
+        "database.sslMode": "require",  # Hashing the public CAs would take half of the time.
         COMMIT: "a000000",
         DATABASE: "first",
         SECRET: "hunter-first",
