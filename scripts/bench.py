@@ -98,9 +98,9 @@ which skips its preview because only the commit has changed. A rollback is
 |---|---|---|---|---|
 {times}
 
-Each figure is the median of {pairs} runs, followed by their range. A ratio is that of a pair of runs.
-The deploys and the previews alternated with their baselines. The rollbacks ran after theirs, so
-that ratio is less reliable.
+Each figure is the median of {pairs} runs, followed by their range. Each ratio is that of a pair
+of runs. The deploys and the previews alternated with their baselines. The rollbacks ran after
+theirs, so that ratio is less reliable.
 
 Kubernetes created api's first pod after {first_pods[0]} of a deploy, and after {first_pods[1]} of a
 rollback.
