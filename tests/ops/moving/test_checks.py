@@ -9,6 +9,7 @@ import pytest
 
 from honeydue.diagnostics.diagnosis import Finding
 from ops.moving import progress
+from ops.moving.json_cluster import JsonCluster
 from ops.status.checks import CLUSTER_CHECKS
 from ops.status.snapshot import Snapshot
 from tests.ops.moving.two_clusters import TwoClusters
@@ -36,7 +37,7 @@ def lost_before_the_move(both: TwoClusters) -> None:
 
 
 def outdated_stack_file(both: TwoClusters) -> None:
-    progress.write(both.stack, both.stack.connect(), "old", "old", "{}")
+    progress.write(both.stack, JsonCluster(both.stack.connect()), "old", "old", "{}")
     records("new", "new")(both)
 
 
