@@ -209,6 +209,7 @@ def test_psql_names_its_database_and_opens_a_restored_one_on_another_server(
         ("", ""),
         ("scale", "Docker stops"),
         ("deploy", "the registry fails"),
+        ("scale", "the image is lost again"),
         ("deploy", "the image is lost again"),
     ],
 )

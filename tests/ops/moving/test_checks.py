@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -22,7 +23,8 @@ Fault = Callable[[TwoClusters], object]
 class Row(NamedTuple):
     title: str
     is_critical: bool
-    part_of_the_fix: str
+    fix: str
+    """A regular expression."""
     fault: Fault
 
 
@@ -42,28 +44,28 @@ def outdated_stack_file(both: TwoClusters) -> None:
 
 
 FINDINGS: Final = [
-    Row("`move`: unfinished", True, "ops move --back", records("old", "none")),
+    Row("`move`: unfinished", True, "^ops move --back$", records("old", "none")),
     Row("honeydue:move: not up to date", False, "git pull", outdated_stack_file),
     Row("the old cluster: unreachable", True, "finish the move", lost_before_the_move),
     Row("the old cluster: unreachable", False, "finish the move", lambda both: both.old.lose()),
     Row(
         "worker: runs in the old cluster",
         True,
-        "ops move",
+        "^ops move$",
         lambda both: both.old.scale("worker", 1),
     ),
     Row(
         "worker: does not run in the new cluster",
         True,
-        "ops move",
+        "^ops move$",
         lambda both: both.new.scale("worker", 0),
     ),
-    Row("worker: runs in the new cluster", True, "ops move --back", records("old", "old")),
-    Row("the old queue: has tasks", True, "ops move", lambda both: both.queue_tasks(2)),
+    Row("worker: runs in the new cluster", True, "^ops move --back$", records("old", "old")),
+    Row("the old queue: has tasks", True, "^ops move$", lambda both: both.queue_tasks(2)),
     Row(
         "the new cluster: users are affected",
         True,
-        "ops move --back",
+        "^ops move --back$",
         lambda both: both.new.statuses.update({HOST: 503}),
     ),
 ]
@@ -76,7 +78,7 @@ def test_status_reports(prod: FakeProduction, moved: TwoClusters, row: Row) -> N
     row.fault(moved)
     findings = {f"{found['about']}: {found['symptom']}": found for found in prod.findings()}
     assert findings[row.title]["critical"] == row.is_critical
-    assert row.part_of_the_fix in findings[row.title]["fix"]
+    assert re.search(row.fix, findings[row.title]["fix"])
 
 
 @pytest.mark.gate
@@ -91,6 +93,35 @@ def test_a_worker_or_a_task_in_the_idle_cluster_is_reported_until_the_next_move(
     assert reported == [(True, "ops move")] * 2
     with_redis.move()
     assert with_redis.findings() == []
+
+
+@pytest.mark.parametrize(("users", "is_critical"), [("old", True), ("new", False)])
+def test_an_unreachable_old_cluster_is_critical_only_while_it_has_the_traffic(
+    clusters: TwoClusters, users: str, is_critical: bool
+) -> None:
+    progress.write(clusters.stack, None, users, users, "{}")
+    clusters.new.scale("worker", int(users == "new"))
+    clusters.old.lose()
+    (finding,) = clusters.findings()
+    assert (finding.unknown, finding.critical) == (True, is_critical)
+
+
+def test_an_unfinished_move_is_reported_with_the_command_that_resumes_it(
+    clusters: TwoClusters,
+) -> None:
+    progress.write(clusters.stack, None, "old", "none", "{}")
+    (finding,) = clusters.findings()
+    assert (finding.critical, finding.fix) == (True, "ops move --back")
+
+
+@pytest.mark.gate
+def test_a_clone_from_before_the_move_is_told_to_pull(clusters: TwoClusters) -> None:
+    outdated = clusters.stack.settings.file.read_text()
+    clusters.move()
+    clusters.stack.settings.file.write_text(outdated)
+    (finding,) = clusters.findings()
+    assert finding.about == progress.MOVE
+    assert "git pull" in finding.fix
 
 
 @pytest.mark.gate

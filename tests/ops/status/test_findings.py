@@ -305,6 +305,17 @@ def test_healthy_backups_are_no_finding(prod: FakeProduction) -> None:
     assert of_status(prod) == {}
 
 
-def test_the_heartbeat_ignores_4xx_because_scanners_cause_them(prod: FakeProduction) -> None:
+def test_only_status_reports_4xx_because_scanners_cause_them(prod: FakeProduction) -> None:
     faults.requests(404)(prod)
+    assert of_status(prod) == {"api: most requests are refused": WARNING}
     assert of_the_heartbeat(prod) == {}
+
+
+def test_status_reports_a_lost_server_only_once(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    assert of_status(prod) == {"honeydue-2: lost": URGENT}
+
+
+def test_status_leaves_a_deleted_deployment_to_its_drift_check(prod: FakeProduction) -> None:
+    del prod.cluster.others["deployments/api"]  # It is not in this fake's state.
+    assert of_status(prod) == {}

@@ -34,6 +34,11 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
     return {finding.about: finding.cause for finding in findings}
 
 
+def test_status_warns_of_nearly_full_disks_memory_and_etcd() -> None:
+    assert set(warnings(summary(16, 6), "1.3e+09")) == {"honeydue-1's disk", "etcd"}
+    assert set(warnings(summary(40, 7.8))) == {"honeydue-1's memory"}
+
+
 def test_healthy_or_unreachable_cluster_gets_no_usage_warning() -> None:
     assert warnings(summary(40, 4), "5e+07") == {}
     assert warnings() == {}
