@@ -1,4 +1,4 @@
-"""The faults that test_findings.py injects into a healthy production."""
+"""The faults that the tests of `ops status` inject into a healthy production."""
 
 from __future__ import annotations
 
@@ -460,19 +460,25 @@ def expiring_database_ca(prod: FakeProduction) -> None:
     FakeProgram(prod).up({"database": database})
 
 
+def deploy_alerts(prod: FakeProduction) -> None:
+    urls = {
+        "urgentUrl": "https://hc-ping.com/s3cret-a",
+        "warningUrl": "https://hc-ping.com/s3cret-b",
+    }
+    FakeProgram(prod).up({"alerts": {name: secure(url) for name, url in urls.items()}})
+    running = pod(HEARTBEAT, "honeydue-1")
+    running["metadata"] |= {"namespace": HEARTBEAT, "creationTimestamp": ago(hours=1)}
+    prod.cluster.pods.append(running)
+
+
+def log_round(prod: FakeProduction, minutes_ago: float, **undelivered: str) -> None:
+    entry = {"time": ago(minutes=minutes_ago), "problems": [], "undelivered": undelivered}
+    prod.cluster.others[f"{HEARTBEAT}/log"] = json.dumps(entry)
+
+
 def heartbeat(minutes_ago: float, **undelivered: str) -> Fault:
     """Alerts are deployed, and the heartbeat has logged its last round then."""
-
-    def deploy(prod: FakeProduction) -> None:
-        urls = {"urgentUrl": "https://hc-ping.com/a", "warningUrl": "https://hc-ping.com/b"}
-        FakeProgram(prod).up({"alerts": {name: secure(url) for name, url in urls.items()}})
-        running = pod(HEARTBEAT, "honeydue-1")
-        running["metadata"] |= {"namespace": HEARTBEAT, "creationTimestamp": ago(hours=1)}
-        prod.cluster.pods.append(running)
-        entry = {"time": ago(minutes=minutes_ago), "problems": [], "undelivered": undelivered}
-        prod.cluster.others[f"{HEARTBEAT}/log"] = json.dumps(entry)
-
-    return deploy
+    return together(deploy_alerts, lambda prod: log_round(prod, minutes_ago, **undelivered))
 
 
 def backups(database: tuple[float, ...] = (20, 0.5), tested: float = 2, lost: str = "") -> Fault:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.ops.status import faults
 from tests.support.fake_production import HOST, FakeProduction
 
 
@@ -23,8 +24,7 @@ def test_a_record_that_the_state_lacks_is_reported_and_kept(
 
 
 def test_an_edited_address_in_our_own_record_is_reported(prod: FakeProduction) -> None:
-    with prod.clouds.cloudflare.store.transaction() as state:
-        state["records"][prod.pulumi.named("honeydue-2-a")["id"]]["content"] = "192.0.2.66"
+    faults.edited_record(prod)
     (found,) = (found for found in prod.findings() if "192.0.2.66" in found["cause"])
     assert found["critical"]
     assert found["fix"] == "ops repair"
