@@ -340,8 +340,8 @@ class _Pod:
     def _running(self, status: ContainerStatus, began: datetime | None) -> Finding | None:
         age = (self.now - (began or self.now)).total_seconds()
         if not status.started:
-            if status.restartCount:
-                return self._crashed(status)
+            if status.restartCount:  # This start may succeed, so it gets its `startSeconds`.
+                return replace(self._crashed(status), permanent=False)
             if age < _USUAL_START:
                 return None
             cause = "it has been starting for more than a minute"

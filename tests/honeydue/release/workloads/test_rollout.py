@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
+from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.errors import OpsError, ReleaseError
@@ -65,6 +67,48 @@ def test_a_rollout_that_is_undone_with_kubectl_does_not_count_as_finished(
     cluster.later[1] = lambda: cluster.api.apply("old")
     with pytest.raises(OpsError):
         rollout.wait(cluster, "api", no_report)
+
+
+def restart_the_new_pod(cluster: FakeRollout, lifetimes: Sequence[int]) -> int:
+    """Crash after each of these startups, with the kubelet's back-off. Return the last start."""
+    cluster.api.apply("never-ready")
+    name = max(name for name in cluster.names(Pod) if name.startswith("api-"))
+    status, now = cluster.stored(Pod, name)["status"], 0
+
+    def report(restarts: int, state: dict[str, Any]) -> Callable[[], None]:
+        container = {"name": "api", "image": "new", "imageID": "", "ready": False, "started": False}
+        container |= {"restartCount": restarts, "state": state}
+        container["lastState"] = {"terminated": {"exitCode": 1}}
+        return lambda: status.update(containerStatuses=[container])
+
+    for restarts, lifetime in enumerate(lifetimes):
+        cluster.later[now + 0.5] = report(restarts, {"running": {}})
+        now += lifetime
+        cluster.later[now] = report(restarts, {"waiting": {"reason": "CrashLoopBackOff"}})
+        now += 5 * 2**restarts if restarts else 0
+    cluster.later[now + 0.5] = report(len(lifetimes), {"running": {}})
+    return now
+
+
+@pytest.mark.parametrize("crashes", [[1, 1], [1, 1, 1]])
+def test_a_container_that_migrates_after_some_crashes_gets_its_time(
+    cluster: FakeRollout, crashes: list[int]
+) -> None:
+    cluster.api.change("pulumi", progressDeadlineSeconds=600)
+    last_start = restart_the_new_pod(cluster, crashes)
+    cluster.later[last_start + 40] = lambda: cluster.api.make_all_pods("ok")
+    rollout.wait(cluster, "api", no_report)
+    assert cluster.api.running == {"never-ready": 1}
+
+
+def test_a_container_that_crashes_late_in_each_startup_is_rejected_within_minutes(
+    cluster: FakeRollout,
+) -> None:
+    cluster.api.change("pulumi", progressDeadlineSeconds=600)
+    restart_the_new_pod(cluster, [30] * 8)
+    with pytest.raises(ReleaseError, match="its new pod cannot start"):
+        rollout.wait(cluster, "api", no_report)
+    assert cluster.clock < 180
 
 
 def template(image: str) -> dict[str, Any]:
