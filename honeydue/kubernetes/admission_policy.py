@@ -11,6 +11,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from honeydue.clients.kubernetes.client import CLIENT_NAME
 from honeydue.config.versions import DATABASE_IMAGES, REDIS_IMAGE
 from honeydue.kubernetes.manifests import labels
 
@@ -92,6 +93,14 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
                     "name": "not-made-by-kubernetes-own-controllers",
                     "expression": "!request.userInfo.username.matches("
                     '"^system:serviceaccount:kube-system:[a-z-]+-controller$")',
+                },
+                {
+                    # A failed deploy puts back templates whose third-party images the new policy
+                    # no longer lists. Only the program and `ops` are in that group.
+                    "name": "not-put-back-by-a-deploy",
+                    "expression": '!(request.resource.resource == "deployments" && '
+                    '"system:masters" in request.userInfo.groups && '
+                    f'request.options.?fieldManager.orValue("") == "{CLIENT_NAME}")',
                 },
             ],
             "variables": [

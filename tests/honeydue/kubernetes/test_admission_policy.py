@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from honeydue.clients.kubernetes.client import CLIENT_NAME
 from honeydue.kubernetes.admission_policy import binding, policy
 from rehearsal.cluster.clients import APPLY, Api, Refused
 from tests.support.cluster_objects import (
@@ -141,6 +142,19 @@ def test_admission_lets_an_older_release_be_scaled_and_replaced_by_digest(
     api.delete(f"{pod}?gracePeriodSeconds=0")
     api.patch(pod, {"metadata": {"$deleteFromPrimitiveList/finalizers": ["honeydue.com/test"]}})
     until(lambda: api.get(pod) is None)
+
+
+def test_admission_lets_only_the_program_put_back_an_image_that_is_no_longer_listed(
+    api: Api,
+) -> None:
+    deployment = create(api, manifest_of("Deployment", API))
+    earlier = {"spec": {"template": {"spec": {"containers": [{"name": "c0", "image": "old:1"}]}}}}
+    with pytest.raises(Refused, match="old:1 is refused"):
+        api.patch(f"{deployment}?fieldManager=kubectl-set", earlier)
+    with pytest.raises(Refused, match="old:1 is refused"):
+        create(api, manifest_of("Pod", "old:1"), f"?fieldManager={CLIENT_NAME}")
+    api.patch(f"{deployment}?fieldManager={CLIENT_NAME}", earlier)
+    until(lambda: images_of(api, deployment) == ["old:1"])
 
 
 def test_admission_stays_within_the_cel_cost_budget(api: Api) -> None:
