@@ -181,14 +181,17 @@ def test_a_canary_that_fails_behind_the_login_is_rejected_although_nobody_is_onl
     user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
 
 
-def test_a_crashing_worker_is_rolled_back_automatically(operator: Operator) -> None:
+def test_a_crashing_worker_is_put_back_and_then_rolled_back(operator: Operator) -> None:
     pods, good = templates(operator), operator.revisions()[0]["commit"]
     discard_commits_after(operator, good)
     operator.behave("worker", "crashes")
     text = output_of(operator, *DEPLOY, "--no-backup", code=3)
     assert "| panic: this commit crashes" in text
+    assert "put back on the earlier pods: worker" in text, "the program has done that by itself"
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
-    assert operator.revisions()[-1]["commit"] == good
+    *_, failed, rollback = operator.revisions()
+    assert "worker" not in failed.get("rolledOut", []) + failed.get("rollingOut", [])
+    assert (rollback["commit"], rollback.get("reverted")) == (good, None)
 
 
 def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: User) -> None:

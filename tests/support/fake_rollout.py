@@ -230,6 +230,16 @@ class Controller:
             if not (keep_running and version.started):
                 version.behaviour = behaviour
 
+    def make_new_pods(self, behaviour: str) -> None:
+        """Break the running pods of the current template."""
+        version = self._versions[-1]
+        version.behaviour = behaviour
+        if behaviour == "crashes":
+            for number in version.started:
+                pod = self._cluster.stored(Pod, f"{self._name}-{number}")
+                pod["status"] |= typed(PodStatus, crash(2, 30)["status"]).to_dict()
+        self.reconcile()
+
     def apply(self, image: str) -> None:
         """Change the pod template, as Pulumi does."""
         self.change("pulumi", template=_template(image))
@@ -346,6 +356,7 @@ class Controller:
             "conditions": [stale],
             "replicas": self._total(),
             "updatedReplicas": updated,
+            "readyReplicas": len(self.ready_pods()),
             "availableReplicas": available,
         }
         state = "rolling out"

@@ -6,8 +6,9 @@ changes at three checkpoints, each in a Stash, and the complete history when it 
     revision-started    before the first change
     revision-prepared   after the build and the backup, before the first migration
     revision-finished   after the last check, or after a failed step
-    history             everything. These are the outputs of a component, because Pulumi writes
-                        those even in a `--target` run, and neither prints nor diffs them
+    history             everything, as soon as the result is known. These are the outputs of a
+                        component, because Pulumi writes those even in a `--target` run, and neither
+                        prints nor diffs them
 
 All four have the same fields, and are merged in the order of their `sequence`. A fifth resource,
 the Stash `infrastructure`, is written when the vendors' resources are up to date.

@@ -89,7 +89,7 @@ class Recorder:
 
     def note_rollouts(self, complete: Sequence[str], under_way: Sequence[str]) -> None:
         """Note how far the services have got in a deploy that has failed."""
-        if self._plan.deploys and not self._has_ended:
+        if self._plan.deploys and not self.history.revisions[-1].has_succeeded:
             self.history = recording.with_results(
                 self.history, rolled_out=tuple(complete), rolling_out=tuple(under_way)
             )
@@ -108,6 +108,7 @@ class Recorder:
         self._wait(self._end())
 
     def record_failure(self, error: OpsError) -> None:
+        """Save the failure, so that no later Ctrl-C can hide it. Call `end_failed_run` last."""
         if self._has_ended:
             return
         if self._plan.has_revision:
@@ -120,12 +121,21 @@ class Recorder:
                 failed_service=error.service,
                 failed_login=isinstance(error, LoginError),
             )
-        self._wait(self._end())
+        self._wait(self._archive())
+
+    def end_failed_run(self) -> None:
+        """Save what has happened since `record_failure`."""
+        if self._plan.has_revision and self.history.revisions[-1].status == "failed":
+            self.history = recording.with_results(self.history, ended=timestamp())
+            self._wait(self._store.save("revision-finished", self.history))
 
     async def _end(self) -> None:
+        await self._archive()
+        if self._plan.has_revision:
+            await self._store.save("revision-finished", self.history)
+
+    async def _archive(self) -> None:
         self._has_ended = True
         if self._plan.has_revision:
             self.history = recording.with_results(self.history, ended=timestamp())
         self._store.archive(self.history)
-        if self._plan.has_revision:
-            await self._store.save("revision-finished", self.history)

@@ -17,7 +17,7 @@ from honeydue.config.models.middlewares import PASSWORDS
 from honeydue.config.models.services import Middleware, Route, Service, Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.urls import UrlResult
-from honeydue.errors import LoginError, PlatformError, ReleaseError
+from honeydue.errors import LoginError, OpsError, PlatformError, ReleaseError
 from honeydue.health.requests import Counts
 from honeydue.health.urls import LOGIN_HEADER, UrlCheck
 from honeydue.local.waiting import Report
@@ -289,7 +289,7 @@ def judge(results: list[UrlResult], before: Mapping[str, Counts], anyway: str = 
 
     Return warnings for the URLs that were already failing or could not be checked.
     """
-    warnings = []
+    warnings, broken = [], []
     for result in results:
         if not result.is_measured:
             fix = f"\n  fix: {result.fix}" if result.fix else ""
@@ -297,14 +297,22 @@ def judge(results: list[UrlResult], before: Mapping[str, Counts], anyway: str = 
         elif result.error and _is_excused(result, before.get(result.url)):
             warnings.append(f"{result.url} fails, as it did before: {result.error}")
         elif result.error:
-            what = f"the smoke test failed: {result.url}: {result.error}"
-            if not result.reached_cluster:
-                raise PlatformError(what)
-            if result.is_required:
-                what += advice(result.service_name, [result.status], result.rejects_login, anyway)
-            kind = LoginError if result.rejects_login else ReleaseError
-            raise kind(what, service=result.service_name)
+            broken.append(result)
+    if broken:
+        error = _failure(broken[0], anyway)
+        error.also_failed = {result.service_name for result in broken[1:] if result.reached_cluster}
+        raise error
     return warnings
+
+
+def _failure(result: UrlResult, anyway: str) -> OpsError:
+    what = f"the smoke test failed: {result.url}: {result.error}"
+    if not result.reached_cluster:
+        return PlatformError(what)
+    if result.is_required:
+        what += advice(result.service_name, [result.status], result.rejects_login, anyway)
+    kind = LoginError if result.rejects_login else ReleaseError
+    return kind(what, service=result.service_name)
 
 
 def _is_excused(result: UrlResult, before: Counts | None) -> bool:
