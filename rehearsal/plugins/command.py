@@ -1,21 +1,24 @@
 """The fake `command` provider, which runs local commands during a deployment.
 
-A changed trigger replaces the resource, and any other change reruns `create` in place. Errors show
-the end of stderr but never the command, which may contain a secret.
+A changed trigger replaces the resource, and any other change reruns `create` in place. As in the
+official provider (version 1.2.1), each line of output becomes the resource's status, an error has
+the command and all of its output, and Ctrl-C kills the command.
 """
 
 # ruff: noqa: ARG002 - all resources share the same method signatures
 
+import json
 import os
 import re
 import secrets
 import signal
 import subprocess
-from typing import Any, ClassVar, Final
+from concurrent.futures import ThreadPoolExecutor, wait
+from typing import IO, Any, ClassVar, Final
 
 from rehearsal.plugins.provider import Properties, Provider, ProviderError, Resource, Step
 
-LAST_LINES: Final = 10
+LONGEST_LINE: Final = 64 * 1024
 LONGEST_SLEEP: Final = 3
 """The longest time, in seconds, that the fake provider lets a `sleep` command run.
 
@@ -40,6 +43,17 @@ class Command(Resource):
 def _run(command: str, inputs: Properties, step: Step) -> Properties:
     if sleep := re.fullmatch(r"sleep (\d+)", command):
         command = f"sleep {min(int(sleep[1]), LONGEST_SLEEP)}"
+    lines: list[str] = []
+
+    def read(stream: IO[str] | None) -> str:
+        own = []
+        for line in stream or ():
+            own.append(line)
+            lines.append(line)
+            if len(line.encode()) <= LONGEST_LINE:
+                step.show_status(line.removesuffix("\n"))
+        return "".join(own).removesuffix("\n")
+
     process = subprocess.Popen(
         ["/bin/sh", "-c", command],
         env={**step.environment(), **inputs.get("environment", {})},
@@ -49,20 +63,17 @@ def _run(command: str, inputs: Properties, step: Step) -> Properties:
         text=True,
         start_new_session=True,  # so that its children can be stopped with it
     )
-    output = None
-    while output is None:
-        try:
-            output = process.communicate(timeout=0.5)
-        except subprocess.TimeoutExpired:
+    with process, ThreadPoolExecutor() as pool:
+        stdout, stderr = pool.submit(read, process.stdout), pool.submit(read, process.stderr)
+        while wait([stdout, stderr], timeout=0.5).not_done:
             if step.cancelled():
-                os.killpg(process.pid, signal.SIGTERM)
-    stdout, stderr = (text.rstrip("\n") for text in output)
-    if step.cancelled():
-        raise ProviderError("the command was cancelled")
-    if process.returncode:
-        last = "\n".join(stderr.splitlines()[-LAST_LINES:])
-        raise ProviderError(f"the command ended with exit code {process.returncode}:\n{last}")
-    return {"stdout": stdout, "stderr": stderr}
+                os.killpg(process.pid, signal.SIGKILL)
+    if any(len(line.encode()) > LONGEST_LINE for line in lines):
+        raise ProviderError("the official provider would hang at a line of over 64 KB")
+    if code := process.returncode:
+        status = f"exit status {code}" if code > 0 else "signal: killed"
+        raise ProviderError(f"{status}: running {json.dumps(command)}:\n{''.join(lines)}")
+    return {"stdout": stdout.result(), "stderr": stderr.result()}
 
 
 class CommandProvider(Provider):

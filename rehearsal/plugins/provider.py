@@ -72,6 +72,8 @@ class Step:
     """Returns True after Ctrl-C, so that long waits can abort."""
     environment: Callable[[], Mapping[str, str]]
     """Returns the calling CLI's environment, which an official provider would inherit."""
+    show_status: Callable[[str], None] = lambda _: None
+    """Sends the engine a line to show beside the resource, until the next one replaces it."""
 
     @property
     def changed(self) -> list[str]:

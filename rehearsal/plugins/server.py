@@ -26,7 +26,14 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.struct_pb2 import Struct
 from pulumi.runtime import rpc
-from pulumi.runtime.proto import plugin_pb2, provider_pb2, provider_pb2_grpc, status_pb2
+from pulumi.runtime.proto import (
+    engine_pb2,
+    engine_pb2_grpc,
+    plugin_pb2,
+    provider_pb2,
+    provider_pb2_grpc,
+    status_pb2,
+)
 
 from rehearsal.plugins.provider import NotFoundError, PartialCreateError, Properties, Provider, Step
 
@@ -63,7 +70,16 @@ class Configured:
             timeout=getattr(request, "timeout", None) or None,
             cancelled=self.cancelled.is_set,
             environment=self.environment,
+            show_status=functools.partial(self._show_status, request.urn),
         )
+
+    def _show_status(self, urn: str, line: str) -> None:
+        status = engine_pb2.LogRequest(
+            severity=engine_pb2.INFO, message=line, urn=urn, ephemeral=True
+        )
+        direct = [("grpc.enable_http_proxy", 0)]
+        with suppress(grpc.RpcError), grpc.insecure_channel(self._engine, direct) as channel:
+            engine_pb2_grpc.EngineStub(channel).Log(status, timeout=10)
 
     def environment(self) -> dict[str, str]:
         """Return the environment of the calling `pulumi` process."""
