@@ -92,7 +92,7 @@ CALLS: Final[dict[str, Callable[[Path], object]]] = {
     "git": lambda file: Checkout(file.parent, {}).short("HEAD"),
     "kubectl": lambda _: processes.require("kubectl"),
     "pulumi": lambda file: Stack.open(None, file.parent),
-    "trivy": lambda _: scan("image", must_pass=True),
+    "trivy": lambda _: scan("image"),
 }
 
 

@@ -16,6 +16,10 @@ on:
         description: Accept the changes that the preview has marked DANGER
         type: boolean
         default: false
+      no_scan:
+        description: Skip the vulnerability scan
+        type: boolean
+        default: false
 
 # Needs Gitea 1.26. A new run replaces a waiting one, so previews have a group of their own.
 concurrency:
@@ -60,6 +64,7 @@ jobs:
           APPLICATION: ${{ secrets.APPLICATION }}
           COMMIT: ${{ inputs.commit }}
           SERVICE: ${{ inputs.service }}
+          HONEYDUE_NO_SCAN: ${{ inputs.no_scan }}
           ALLOW_DANGER: ${{ inputs.allow_danger }}
         run: |
           clone() {

@@ -146,9 +146,13 @@ class Stages:
 
         `check` is called regularly, and can raise an exception to end the wait.
         """
-        result = asyncio.run_coroutine_threadsafe(call, self._loop)
-        while not futures.wait([result], CHECK_SECONDS).done:
-            if self._loop.is_closed():  # Pulumi has ended the program, but `ops` is still running.
-                raise futures.CancelledError
-            check()
+        try:
+            result = asyncio.run_coroutine_threadsafe(call, self._loop)
+            while not futures.wait([result], CHECK_SECONDS).done:
+                if self._loop.is_closed():  # Pulumi has ended the program, but `ops` still runs.
+                    raise futures.CancelledError
+                check()
+        finally:
+            if self._loop.is_closed():
+                call.close()  # Otherwise Python warns that it was never awaited.
         return result.result()

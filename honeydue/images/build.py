@@ -1,6 +1,6 @@
 """Finds a commit's images in the registry, and builds, pushes and scans the missing ones.
 
-    python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"service": …, …}], …}'
+    BUILD_REQUEST='{"commit": "237c6b8", "images": […], …}' python -m honeydue.images.build
 
 honeydue/images/images.py runs this module with a `BuildRequest` as JSON. Any image without a known
 digest is built. Tags are never trusted, because anyone with write access to the registry could push
@@ -13,15 +13,12 @@ import fcntl
 import json
 import os
 import re
-import signal
 import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -34,16 +31,17 @@ from honeydue.clients.registry import (
 )
 from honeydue.config.models.base import INHERITED
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.images.buildx import build, check_dockerfiles, choose_builder
+from honeydue.images.buildx import BUILDER, build, check_dockerfiles, choose_builder
 from honeydue.images.exporting import export, left_out
-from honeydue.images.request import READER, BuildRequest, Image
-from honeydue.images.scanning import scan
-from honeydue.images.tools import BuildError
+from honeydue.images.request import READER, REQUEST, BuildRequest, Image
+from honeydue.images.scanning import require_trivy, scan_all
+from honeydue.images.tools import ERROR, BuildError, report
+from honeydue.local import processes
 from honeydue.local.git import fetch_command
 from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import waiting_for
 
-PROGRESS: Final = "build: "  # the prefix of the lines that `ops` shows while the build runs
+NO_DAEMON: Final = "connect to the docker "  # followed by "daemon", or "API" in newer versions
 
 # Known failures: the tool, a pattern for its lowercased error, the cause, and the fix. The first
 # match wins. Placeholders are the fields of BuildRequest, and `config_set`.
@@ -62,7 +60,7 @@ CAUSES: Final = (
     ),
     (
         "docker",
-        "connect to the docker ",  # followed by "daemon", or "API" in newer versions
+        NO_DAEMON,
         "Docker is not running, and a new release has to be built",
         "start Docker, or use your own builder: export BUILDX_BUILDER=<name>",
     ),
@@ -93,8 +91,8 @@ def main(request: BuildRequest) -> dict[str, Any]:
     """Build the images that are not in the registry. Raises BuildError.
 
     In the result, `images` maps each service to `<prefix>-<service>@sha256:…`, `pushed` lists the
-    services that were built, and `built` is the Unix time of the build, or 0. After a build,
-    `warnings` lists the non-blocking scan findings.
+    services that were built, `unscanned` those whose scan was skipped, and `built` is the Unix time
+    of the build, or 0. After a build, `warnings` lists the non-blocking scan findings.
     """
     names = request.references
     known = [names[image.service] for image in request.images if image.digest]
@@ -115,27 +113,30 @@ def main(request: BuildRequest) -> dict[str, Any]:
             "commit it was built from is unknown",
             f"deploy a commit: {suggest.ops('deploy')}",
         )
+    require_trivy(request)
     with explained(request):
-        services = ", ".join(image.service for image in missing)
-        warnings = left_out(request.checkout)
-        print(f"building {services} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
+        for warning in left_out(request.checkout):
+            print(warning, file=sys.stderr)
+        report(f"building {', '.join(image.service for image in missing)} of {request.commit}")
         with build_lock():
             pushed = build_all(request, missing)
-            findings = []
-            for reference in pushed.values():  # serially: trivy locks its cache (docs/decisions.md)
-                if finding := scan(reference, must_pass=request.must_pass_scan):
-                    findings.append(finding)
+            warnings = scan_all(request, pushed)
+    unscanned = [service for service in request.unscanned if service not in pushed]
+    if request.scan == "skipped":
+        unscanned += pushed
     return {
         "images": names | pushed,
         "pushed": list(pushed),
+        "unscanned": unscanned,
         "built": time.time(),
-        "warnings": findings,
+        "warnings": warnings,
     }
 
 
 def nothing_built(request: BuildRequest) -> dict[str, Any]:
     """Return the result of `main` for a request whose images all exist."""
-    return {"images": request.references, "pushed": [], "built": 0}
+    unscanned = list(request.unscanned)
+    return {"images": request.references, "pushed": [], "unscanned": unscanned, "built": 0}
 
 
 @contextmanager
@@ -144,6 +145,10 @@ def explained(request: BuildRequest) -> Iterator[None]:
     try:
         yield
     except BuildError as failed:
+        if failed.tool == "docker" and _has_lost_its_daemon(failed.last_error.lower()):
+            cause = f"Docker is running, but {BUILDER} belongs to another Docker context"
+            fix = f"docker buildx rm {BUILDER}; then rerun the command"
+            raise BuildError(cause, fix, failed.output) from None
         for tool, pattern, *texts in CAUSES:
             if tool == failed.tool and re.search(pattern, failed.last_error.lower()):
                 values = {**vars(request), "config_set": suggest.pulumi("config set")}
@@ -153,6 +158,14 @@ def explained(request: BuildRequest) -> Iterator[None]:
         raise
 
 
+def _has_lost_its_daemon(error: str) -> bool:
+    """Return True if our builder was created before a change of Docker, such as to Colima."""
+    is_unreachable = NO_DAEMON in error or "context not found" in error
+    if not is_unreachable or os.environ.get("BUILDX_BUILDER", BUILDER) != BUILDER:
+        return False
+    return processes.run("docker", "info").returncode == 0
+
+
 @contextmanager
 def build_lock() -> Iterator[None]:
     """Hold this machine's build lock. A killed `pulumi up` may have left a build running."""
@@ -160,10 +173,9 @@ def build_lock() -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            waiting = f"waiting for another build on this machine. To find it: lsof {lock.name}"
-            print(PROGRESS + waiting, file=sys.stderr, flush=True)
+            report(f"waiting for another build. To find it: lsof {lock.name}")
             fcntl.flock(lock, fcntl.LOCK_EX)
-            print(f"{PROGRESS}starting, as the other build has ended", file=sys.stderr, flush=True)
+            report("starting, as the other build has ended")
         yield
 
 
@@ -171,15 +183,11 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
     """Build and push the images. Return each service's image reference, pinned by digest."""
     require_secure_login()
     choose_builder()
-    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
+    with tempfile.TemporaryDirectory() as folder:
         context = export(request.checkout, request.commit, Path(folder))
         check_dockerfiles(context, request, images)
-        tags = [f"{request.name(image)}:{request.commit}" for image in images]
-        digests = list(pool.map(partial(build, context), images, tags))
-    return {
-        image.service: f"{request.name(image)}@{digest}"
-        for image, digest in zip(images, digests, strict=True)
-    }
+        digests = build(context, request, images)
+    return {image.service: f"{request.name(image)}@{digests[image.service]}" for image in images}
 
 
 @waiting_for("the registry")
@@ -218,9 +226,8 @@ def require_secure_login() -> None:
 
 
 if __name__ == "__main__":
-    # Ctrl-C in `pulumi up` sends SIGTERM. Exit cleanly, so that the exported files are deleted.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        print(json.dumps(main(BuildRequest.read(sys.argv[1]))))
+        print(json.dumps(main(BuildRequest.read(os.environ[REQUEST]))))
     except BuildError as failed:
-        sys.exit(str(failed))
+        print(f"{ERROR}{failed}", file=sys.stderr)
+        sys.exit(failed.failure.value)

@@ -5,17 +5,22 @@ from __future__ import annotations
 import json
 import os
 import re
+import selectors
+import subprocess
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from pathlib import Path
-from textwrap import shorten
 from typing import Final
 
 from honeydue import suggest
+from honeydue.images.progress import Progress
 from honeydue.images.request import SECRET, BuildRequest, Image
-from honeydue.images.tools import BuildError, run
+from honeydue.images.tools import BuildError, Failure, masked, run, shortened, tool_error
+from honeydue.local import processes
+from honeydue.local.tools import install
 
+POLL_SECONDS: Final = 0.25
 BUILDER: Final = "honeydue-builder"
 PREDEFINED: Final = r"(?i:(HTTPS?|FTP|NO|ALL)_PROXY)|BUILDKIT_\w+|SOURCE_DATE_EPOCH"
 """Matches Docker's predefined build arguments, which a Dockerfile need not declare with ARG."""
@@ -26,6 +31,12 @@ FAILED_STEP: Final = r"(?m)^------\n > (\[[^]\n]*\d+/\d+\] (?!FROM ).*):\n((?:.*
 
 def choose_builder() -> None:
     """Select this project's buildx builder, creating it if needed, unless BUILDX_BUILDER is set."""
+    try:
+        buildx("version")
+    except BuildError as failed:
+        if not failed.tool:  # Docker itself is missing.
+            raise
+        raise BuildError("Docker has no buildx plugin", install("docker buildx")) from None
     if not os.environ.get("BUILDX_BUILDER"):
         try:
             buildx("inspect", BUILDER)
@@ -87,7 +98,7 @@ def dropped_arguments(context: Path, image: Image) -> list[str]:
     try:
         outline = json.loads(buildx(*build_command(image, context), "--call=outline,format=json"))
     except BuildError as failed:  # The build itself will report an invalid Dockerfile.
-        why = shorten(failed.last_error, 200)
+        why = shortened(failed.last_error, 200)
         print(
             f"warning: the build arguments of {image.service} are not checked: {why}",
             file=sys.stderr,
@@ -108,49 +119,99 @@ def is_read(context: Path, variable: str) -> bool:
     return any(use.search(file.read_bytes()) for file in context.rglob("*") if file.is_file())
 
 
-def build(context: Path, image: Image, tag: str) -> str:
-    """Build the image, push it as `tag`, and return its digest.
+def build(context: Path, request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
+    """Build and push the images concurrently, and return each service's digest.
+
+    Raises BuildError as soon as one build fails, and stops the others.
+    """
+    progress = Progress()
+    with ExitStack() as running, selectors.DefaultSelector() as outputs:
+        for image in images:
+            secrets = {SECRET + name: os.environ[SECRET + name] for name in image.secrets}
+            command = _push_command(context, image, f"{request.name(image)}:{request.commit}")
+            streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+            process = running.enter_context(
+                processes.started("docker", "buildx", *command, variables=secrets, **streams)
+            )
+            assert process.stdout
+            outputs.register(process.stdout, selectors.EVENT_READ, _Build(image, process, secrets))
+        while outputs.get_map():
+            for output, _ in outputs.select(POLL_SECONDS):
+                if chunk := os.read(output.fd, 1 << 16):
+                    output.data.add(chunk, progress)
+                else:
+                    outputs.unregister(output.fileobj)
+                    output.data.require_success()
+            progress.update()
+    results = {image.service: json.loads(_metadata(context, image).read_text()) for image in images}
+    return {service: result["containerimage.digest"] for service, result in results.items()}
+
+
+def _push_command(context: Path, image: Image, tag: str) -> list[str]:
+    """Return the buildx arguments that build the image, and push it as `tag`.
 
     The files of an image without hosts are dated 1970, so identical files produce the same digest
     on any builder. Other images keep their files' real dates, because a web server responds with
     "304 Not Modified" unless a changed file is newer. Only the builder's cache keeps their digest.
     """
-    metadata = context.parent / f"{image.service}.json"
     # Layer compression dominates small builds. Compared with gzip, zstd is faster to compress and
     # to extract, and its layers are smaller.
     output = f"type=image,name={tag},push=true,oci-mediatypes=true,compression=zstd"
-    if not image.serves_browsers:
-        output += ",rewrite-timestamp=true"
-    with reporting_failed_step(image):
-        buildx(
-            *build_command(image, context),
-            *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
-            # The build time would change the digest, in the image's metadata and in its provenance.
-            "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
-            "--output", output, "--progress=plain", "--metadata-file", str(metadata),
-            **{SECRET + name: os.environ[SECRET + name] for name in image.secrets},
-        )  # fmt: skip
-    digest: str = json.loads(metadata.read_text())["containerimage.digest"]
-    return digest
+    if not image.serves_browsers:  # Docker Desktop's own builder unpacks by default, and refuses.
+        output += ",rewrite-timestamp=true,unpack=false"
+    return [
+        *build_command(image, context),
+        *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
+        # The build time would change the digest, in the image's metadata and in its provenance.
+        "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
+        "--output", output, "--progress=plain", "--metadata-file", str(_metadata(context, image)),
+    ]  # fmt: skip
 
 
-@contextmanager
-def reporting_failed_step(image: Image) -> Iterator[None]:
-    """If a build in this context fails at a Dockerfile instruction, name it in the BuildError.
+def _metadata(context: Path, image: Image) -> Path:
+    return context.parent / f"{image.service}.json"
 
-    This keeps the instruction's output from being mistaken for an error of Docker itself.
-    """
-    try:
-        yield
-    except BuildError as failed:
-        if not (step := re.search(FAILED_STEP, failed.output)):
-            raise
+
+class _Build:
+    """A running `docker buildx build`, and its output so far."""
+
+    def __init__(
+        self, image: Image, process: subprocess.Popen[bytes], secrets: Mapping[str, str]
+    ) -> None:
+        self._image = image
+        self._process = process
+        self._secrets = secrets
+        self._lines: list[str] = []
+        self._rest = b""
+
+    def add(self, chunk: bytes, progress: Progress) -> None:
+        *lines, self._rest = (self._rest + chunk).split(b"\n")
+        for line in map(self._masked, lines):
+            self._lines.append(line)
+            progress.add(self._image.service, line)
+
+    def _masked(self, line: bytes) -> str:
+        return masked(line.decode(errors="replace"), self._secrets)
+
+    def require_success(self) -> None:
+        """Wait for the process to exit. Raises BuildError, which names a failed instruction.
+
+        That keeps the instruction's output from being mistaken for an error of Docker itself.
+        """
+        if self._process.wait() == 0:
+            return
+        output = "\n".join([*self._lines, self._masked(self._rest)])
+        failed, image = tool_error(["docker", "buildx", "build"], output), self._image
+        if not (step := re.search(FAILED_STEP, output)):
+            raise failed
         raise BuildError(
             f"the build of {image.service} failed in {image.dockerfile}, "
-            f"at {shorten(step[1], 200)}",
-            "fix the error shown above, and deploy again: docs/book/08-registry-and-images.md",
+            f"at {shortened(step[1], 120)}",
+            "correct that error, commit, and deploy that commit. "
+            "For other causes: docs/book/08-registry-and-images.md#fix-a-failed-build",
             step[2] + failed.last_error.partition("\n")[0],
-        ) from None
+            failure=Failure.STEP,
+        )
 
 
 def build_command(image: Image, context: Path) -> list[str]:
@@ -163,5 +224,5 @@ def build_command(image: Image, context: Path) -> list[str]:
     return command
 
 
-def buildx(*arguments: str, **secret: str) -> str:
-    return run("docker", "buildx", *arguments, **secret)
+def buildx(*arguments: str) -> str:
+    return run("docker", "buildx", *arguments)

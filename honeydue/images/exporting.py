@@ -31,11 +31,11 @@ def export(app: str, release: str, folder: Path) -> Path:
     with tarfile.open(archive) as opened:
         opened.extraction_filter = getattr(tarfile, "tar_filter", None)  # since Python 3.11.4
         opened.extractall(context)
-        members = [member for member in opened if not member.isdir()]
-    if len(members) != sum(path.is_symlink() or path.is_file() for path in context.rglob("*")):
+        members = opened.getmembers()
+    if len(members) != len(list(context.rglob("*"))):
         raise BuildError(
-            "some file names in the commit collide on this file system",
-            "rename one of two files that differ only in case, and deploy that commit",
+            "some names of files or folders in the commit collide on this file system",
+            "rename one of two that differ only in case, and deploy that commit",
         )
     for member in members:
         if member.isfile() and member.size < LFS_POINTER_BYTES:

@@ -14,8 +14,8 @@ import posixpath
 import shlex
 import sys
 import time
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -32,7 +32,7 @@ from honeydue.config.models.services import Build
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.images import build
-from honeydue.images.request import BuildRequest, Image, build_environment
+from honeydue.images.request import REQUEST, BuildRequest, Image, Scan, build_environment
 
 # The socket paths that Pulumi's Docker provider tries.
 SOCKETS: Final = (
@@ -42,12 +42,27 @@ SOCKETS: Final = (
 )
 
 
+@dataclass(frozen=True, kw_only=True)
+class ImagesArgs:
+    """`BuildRequest` describes `may_build`, `scan` and `how_to_skip`."""
+
+    settings: Settings
+    known: Digests
+    """The digests of earlier builds. Those images are reused."""
+    deployed: Digests = field(default_factory=dict)
+    """The digests of the images that production runs."""
+    unscanned: Collection[str] = ()
+    """The digests of earlier builds whose scan was skipped."""
+    may_build: bool = True
+    scan: Scan = "required"
+    how_to_skip: str = ""
+
+
 class Images(pulumi.ComponentResource):
     """Builds the services' container images, all before the first Deployment changes.
 
-    `known` holds the digests of earlier builds. Those images are reused. `BuildRequest` describes
-    `may_build` and `must_pass_scan`. Without `may_build`, the known images are not looked up in
-    the registry: `ops` does that before it starts a rollback.
+    Without `may_build`, the known images are not looked up in the registry: `ops` does that before
+    it starts a rollback.
     """
 
     images: dict[str, pulumi.Output[str]]
@@ -57,30 +72,29 @@ class Images(pulumi.ComponentResource):
     """
     digests: dict[str, pulumi.Output[str]]
     """The image digests, keyed by `<service>/<commit>/<options hash>` as in honeydue:images."""
+    unscanned: pulumi.Output[list[str]]
+    """The services whose images were built without a scan, in this run or an earlier one."""
 
     def __init__(
-        self,
-        name: str,
-        settings: Settings,
-        known: Digests,
-        opts: pulumi.ResourceOptions | None = None,
-        *,
-        may_build: bool,
-        must_pass_scan: bool,
+        self, name: str, args: ImagesArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
         self._began = time.time()
         self.images = {}
+        settings, results = args.settings, []
+        earlier: list[pulumi.Resource] = []
         for suffix, builds in build_groups(settings).items():
-            wanted = request(settings, builds, known)
-            wanted = replace(wanted, may_build=may_build, must_pass_scan=must_pass_scan)
+            wanted = _for_this_run(request(settings, builds, args.known), args)
+            environment = {**credentials(settings, builds), REQUEST: wanted.as_json()}
             run = command.local.Command(
                 name + suffix,
                 create=_command_line(wanted),
-                environment=pulumi.Output.secret(credentials(settings, builds)),
+                environment=pulumi.Output.secret(environment),
                 triggers=_triggers(settings, builds),
                 opts=pulumi.ResourceOptions(
                     parent=self,
+                    # A machine runs one at a time anyway, and none must start after a failure.
+                    depends_on=list(earlier),
                     # Only a changed trigger reruns the build. That replaces the Command, which then
                     # picks up the new request, and any new token, key or path.
                     ignore_changes=["create", "environment"],
@@ -91,6 +105,8 @@ class Images(pulumi.ComponentResource):
                 ),
             )
             printed: pulumi.Output[dict[str, Any]] = run.stdout.apply(json.loads)
+            earlier.append(run)
+            results.append(printed)
             images: pulumi.Output[dict[str, str]] = printed.apply(
                 partial(self._verified_images, builds)
             )
@@ -99,6 +115,7 @@ class Images(pulumi.ComponentResource):
             source.key(service): self.images[service].apply(lambda image: image.partition("@")[2])
             for service, source in settings.builds.items()
         }
+        self.unscanned = pulumi.Output.all(*results).apply(_unscanned)
         self.register_outputs({"images": self.images})
 
     async def _verified_images(
@@ -129,6 +146,27 @@ class Images(pulumi.ComponentResource):
                         "rotate the tokens that can push to the registry, then rerun the command",
                     )
         return images
+
+
+def _unscanned(results: list[dict[str, Any]]) -> list[str]:
+    """Versions before 3.6 did not store this, and could not skip the scan."""
+    return sorted(service for result in results for service in result.get("unscanned", ()))
+
+
+def _for_this_run(wanted: BuildRequest, args: ImagesArgs) -> BuildRequest:
+    digests = {key.partition("/")[0]: digest for key, digest in args.deployed.items()}
+    return replace(
+        wanted,
+        may_build=args.may_build,
+        scan=args.scan,
+        how_to_skip=args.how_to_skip,
+        deployed={
+            image.service: f"{wanted.name(image)}@{digests[image.service]}"
+            for image in wanted.images
+            if image.service in digests
+        },
+        unscanned=[image.service for image in wanted.images if image.digest in args.unscanned],
+    )
 
 
 def build_groups(settings: Settings) -> dict[str, dict[str, Build]]:
@@ -197,7 +235,7 @@ def _command_line(wanted: BuildRequest) -> str:
     if not wanted.may_build and all(image.digest for image in wanted.images):
         # The script's result is known. The Command must still store it, for later runs.
         return shlex.join(["printf", "%s", json.dumps(build.nothing_built(wanted))])
-    return shlex.join([sys.executable, "-m", build.__name__, wanted.as_json()])
+    return shlex.join([sys.executable, "-m", build.__name__])
 
 
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:

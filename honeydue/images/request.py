@@ -1,18 +1,21 @@
-"""The input of a build: a request as its argument, and credentials in its environment."""
+"""The input of a build: a request and credentials, which are passed in its environment."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 from honeydue.clients.registry import (
     Credentials,
 )
 
+REQUEST: Final = "BUILD_REQUEST"  # not an argument, because Pulumi's error quotes the command
 READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
 SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrides nothing
+
+Scan = Literal["required", "advisory", "skipped"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,8 +52,14 @@ class BuildRequest:
     images: Sequence[Image]
     may_build: bool = True
     """If False, a missing image is an error."""
-    must_pass_scan: bool = True
-    """If False, a vulnerability or a scan that cannot run causes only a warning."""
+    scan: Scan = "required"
+    """If it is advisory, a vulnerability or a scan that cannot run causes only a warning."""
+    how_to_skip: str = ""
+    """What the operator can do to repeat this run without the scan."""
+    deployed: Mapping[str, str] = field(default_factory=dict)
+    """The image that each service runs. Its vulnerabilities do not block the new one."""
+    unscanned: Sequence[str] = ()
+    """The services whose known digest was built without a scan."""
 
     def as_json(self) -> str:
         return json.dumps(asdict(self))

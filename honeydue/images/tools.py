@@ -7,21 +7,47 @@ no secret appears on a command line or on disk.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Mapping, Sequence
+from enum import IntEnum
 from typing import Final
 
-from honeydue.errors import FIX, OpsError
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.errors import OpsError
 from honeydue.local import processes
 
-VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
+PROGRESS: Final = "build: "  # the prefix of the lines that `ops` shows while the build runs
+ERROR: Final = "error: "  # the prefix of a BuildError, which ends the output
+LINES: Final = 25
+WIDTH: Final = 300
+"""The longest line that is printed. Pulumi's command provider hangs at one of over 64 KB."""
 
 
-class BuildError(Exception):
-    """A failed build. The message has the tool's last output lines, the cause and the fix."""
+class Failure(IntEnum):
+    """Why a build has failed. It is the script's exit code, from which `ops` records the cause."""
 
-    def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
-        lines = [line for line in output.splitlines() if line.strip()][-40:]
-        super().__init__("\n".join([*lines, f"error: {cause}{FIX}{fix}"]))
+    TOOL = 1
+    STEP = 10
+    """An instruction of the Dockerfile."""
+    SCANNER = 11
+    VULNERABILITY = 12
+
+
+class BuildError(OpsError):
+    """A failed build. The message has the cause, the tool's last output lines and the fix."""
+
+    def __init__(
+        self,
+        cause: str,
+        fix: str,
+        output: str = "",
+        *,
+        tool: str = "",
+        failure: Failure = Failure.TOOL,
+    ) -> None:
+        lines = [line for line in output.splitlines() if line.strip()][-LINES:]
+        super().__init__("\n  ".join([cause, *(f"| {shortened(line)}" for line in lines)]), fix)
+        self.failure = failure
         self.output = output
         self.tool = tool
         """The tool that failed. Empty once the cause has been identified."""
@@ -32,34 +58,34 @@ class BuildError(Exception):
         return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 
-def run(*command: str, **secret: str) -> str:
-    """Run a command and return its stdout. Raises BuildError.
-
-    `secret` holds extra environment variables, whose values are masked in errors.
-    """
-    return run_binary(command, secret).decode(errors="replace")
+def shortened(line: str, width: int = WIDTH) -> str:
+    """Return a line of a tool's output that is safe to print. Mask its secrets first."""
+    return sanitize(line[:width]) + (" …" if len(line) > width else "")
 
 
-def run_binary(
-    command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes = b""
-) -> bytes:
-    """Run a command, and return stdout as bytes. Values of `secret` are masked in errors."""
+def report(line: str) -> None:
+    """Print a line of progress, which Pulumi shows as the status of the build."""
+    print(PROGRESS + shortened(line, 150), file=sys.stderr, flush=True)
+
+
+def run(*command: str) -> str:
+    """Run a command and return its stdout. Raises BuildError."""
+    return run_binary(command).decode(errors="replace")
+
+
+def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
     try:
-        done = processes.run(*command, stdin=stdin, variables=secret)
+        done = processes.run(*command, stdin=stdin)
     except OpsError as error:
         raise BuildError(error.what, error.fix) from None
-    if done.returncode == 0:
-        return bytes(done.stdout)
-    output = masked((done.stdout + done.stderr).decode(errors="replace"), secret or {})
-    if command[0] == "trivy" and done.returncode == VULNERABLE:
-        raise BuildError(
-            f"{command[-1]} has critical vulnerabilities, and will not be deployed",
-            "update the vulnerable packages listed above; or add the vulnerabilities, with an "
-            "expiry date, to honeydue/trivyignore.yaml",
-            output,
-        )
+    if done.returncode:
+        raise tool_error(command, (done.stdout + done.stderr).decode(errors="replace"))
+    return bytes(done.stdout)
+
+
+def tool_error(command: Sequence[str], output: str) -> BuildError:
     what = " ".join(command[:3])
-    raise BuildError(f"{what} failed", "see the output above", output, tool=command[0])
+    return BuildError(f"{what} failed", "see the output above", output, tool=command[0])
 
 
 def masked(output: str, secret: Mapping[str, str]) -> str:

@@ -67,6 +67,7 @@ def _details(revision: Revision) -> Iterator[str]:
     for label, names in (
         ("changed", ["commit" if name == "release" else name for name in revision.changed]),
         ("changed outside the release", revision.rerendered),
+        ("not scanned", revision.unscanned),
         ("migrations", revision.migrations),
         ("manual changes to revert", revision.reverted),
     ):

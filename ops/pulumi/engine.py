@@ -31,7 +31,7 @@ from honeydue.release.history.store import read_history
 from honeydue.release.run.inputs import RunRequest
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
-from ops.pulumi.failures import StalePlanError, UpdateError, explained, without_marks
+from ops.pulumi.failures import StalePlanError, UpdateError, explained, update_error, without_marks
 from ops.terminal import has_colors
 
 ResourceStep = events.StepEventMetadata  # op, urn, type, old, new, diffs
@@ -230,7 +230,7 @@ class Engine:
                 if isinstance(error, errors.ConcurrentUpdateError) or not failures:
                     raise
                 named = [(urn, self._name_the_lost_node(urn, text)) for urn, text in failures]
-                raise UpdateError(named) from None
+                raise update_error(named) from None
 
     def _name_the_lost_node(self, urn: str, message: str) -> str:
         """Add the node's name to a connection error of the Kubernetes provider."""

@@ -14,11 +14,14 @@ from honeydue import suggest
 from honeydue.clients.pulumi.state import ROOT, describe
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
+from honeydue.images.tools import ERROR, Failure
 from honeydue.local.tools import install
 from ops.pulumi import passphrase
 
 # Older versions lack resource hooks and options that the program uses, or could replace a server.
 OLDEST_CLI: Final = VersionInfo(3, 226, 0)
+BUILDS: Final = "Command::release"
+"""A part of the URN of each resource that builds images."""
 IF_KILLED: Final = "wait for it to finish; if it was killed, rerun with --break-lock"
 
 
@@ -61,6 +64,21 @@ class UpdateError(OpsError):
         if self.urn and f"::{ROOT}::" not in self.urn:
             message = f"{describe(self.urn)}: {message}"
         super().__init__(*OpsError.split(message))
+
+
+class FailedBuildError(UpdateError):
+    """The build script has failed. The provider's error has its exit code and all its output."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__([("", message.rpartition(f"\n{ERROR}")[2])])
+        status = re.match(r"exit status (\d+)", message)
+        code = int(status[1]) if status else Failure.TOOL
+        self.failure = Failure(code) if code in list(Failure) else Failure.TOOL
+
+
+def update_error(errors: list[tuple[str, str]]) -> UpdateError:
+    urn, message = errors[0]
+    return FailedBuildError(message) if BUILDS in urn else UpdateError(errors)
 
 
 @contextmanager

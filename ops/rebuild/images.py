@@ -138,12 +138,12 @@ def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
     """
     digests = dict(known)
     for builds in build_groups(settings).values():
-        wanted = replace(request(settings, builds, digests), must_pass_scan=False)
+        wanted = replace(request(settings, builds, digests), scan="advisory")
         try:
             with variables(**credentials(settings, builds)), chdir(project):
                 result = build.main(wanted)
         except BuildError as error:
-            raise OpsError(f"an image build failed, so no server was changed:\n{error}") from None
+            raise OpsError(f"no server was changed: {error.what}", error.fix) from None
         for warning in result.get("warnings", ()):
             say(f"warning: {warning}", "yellow")
         images = result["images"]

@@ -15,13 +15,13 @@ from honeydue.config import stacks
 from honeydue.diagnostics import traffic
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import requests
-from honeydue.images import build
+from honeydue.images.tools import PROGRESS
 from honeydue.release.history.history import History
 from honeydue.release.run.inputs import RunRequest
 from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.cluster.observed import Observed
-from ops.pulumi.failures import StalePlanError, without_marks
+from ops.pulumi.failures import BUILDS, StalePlanError, without_marks
 from ops.pulumi.stack import Stack
 from ops.release.advice import advising
 from ops.terminal import Clock, say, waiting
@@ -143,13 +143,14 @@ def run_up(
 def progress_in(event: EngineEvent, *, builds: bool = True) -> str:
     """Return the progress message for this engine event, or "" if it has none."""
     step = event.resource_pre_event.metadata if event.resource_pre_event else None
-    if step and "Command::release" in step.urn and step.op.value.startswith("create"):
+    if step and BUILDS in step.urn and step.op.value.startswith("create"):
         return "building any images that are not in the registry" if builds else ""
     diagnostic = event.diagnostic_event
     if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral:
         line = sanitize(without_marks(diagnostic.message))
         # The command provider reports each line of a build's output as the resource's status.
-        return line if not diagnostic.urn or line.startswith(build.PROGRESS) else ""
+        if not diagnostic.urn or line.startswith(PROGRESS):
+            return line.removeprefix(PROGRESS)
     return ""
 
 
@@ -169,6 +170,8 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     line = f"{stacks.title(stack.name)} runs {history.deployed}"
     if outcome == Outcome.DONE:
         line += "."
+    elif (phase := before.revisions[-1].phase) in ("build", "scan"):
+        line = f"The {phase} failed, and no service has changed. {line}."
     elif history.deployed_release == before.deployed_release:
         line = f"The deploy failed. {line}, the same release as before."
     else:

@@ -21,7 +21,7 @@ reduce (revisions[] | select(.images and .time[:19] <= moment)) as $run ({};
       elif $has_ended and ($service | IN($run.rolledOut[]?)) then .[$service] = [$run | line($service; ", unfinished")]
       # The run has recorded that it failed before this service's rollout.
       elif $has_ended and $run.ended and ($service | IN($run.rollingOut[]?) | not) then .
-      elif $run.phase | IN("infrastructure", "backup") then .
+      elif $run.phase | IN("infrastructure", "build", "scan", "backup") then .
       else .[$service] += [$run | line($service; ", possibly")]
       end))
 | .[][]

@@ -8,7 +8,7 @@ from honeydue import suggest
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import operation, overrides
 from honeydue.config.overrides import OVERRIDES
-from honeydue.images.request import READER, SECRET
+from honeydue.images.request import READER, REQUEST, SECRET
 from scripts.reference.markdown import page, table
 from scripts.reference.models import docstrings
 
@@ -16,6 +16,7 @@ _MODES: Final = {getattr(operation, name): text for name, text in docstrings(ope
 _FLAGS: Final = (
     operation.NO_BACKUP,
     operation.NO_MIGRATION,
+    operation.NO_SCAN,
     operation.NO_VERIFY,
     operation.IGNORE_LOCK,
 )
@@ -54,6 +55,7 @@ _INTERNAL: Final = {
     suggest.STACK: "The stack that suggested commands must specify.",
     suggest.FULL_NAME: "The stack's name with its organization, for suggested commands.",
     suggest.DIRECTORY: "The project directory that suggested commands must specify.",
+    REQUEST: "The images to build, as JSON, passed to an image build.",
     READER: "The read-only registry credentials, passed to an image build.",
     f"{SECRET}NAME": "The value of the build secret NAME, passed to an image build.",
     overrides.REHEARSAL_BACKEND: docstrings(overrides)["REHEARSAL_BACKEND"],

@@ -1,8 +1,9 @@
-"""What `ops deploy` shows of a running build."""
+"""What `ops deploy` shows of a running build, and records of a failed one."""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,8 +12,11 @@ import pytest
 from pulumi.automation.events import DiagnosticEvent, EngineEvent
 
 from honeydue.images import build
+from honeydue.images.tools import Failure
 from ops.release.apply import progress_in
 from rehearsal.home import REPOSITORY
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
 
 
 def shown(line: str) -> str:
@@ -38,3 +42,28 @@ def test_a_build_reports_that_it_waits_for_another(
     assert "starting" in shown(second.communicate()[1])
     assert "waiting for another build" in shown(waiting)
     assert shown('{"images": {}}') == ""
+
+
+@pytest.mark.parametrize(
+    ("failure", "options", "record"),
+    [
+        (Failure.STEP, "", "phase: build; cause: release"),
+        (Failure.TOOL, "--no-rollback", "phase: build; cause: unknown"),
+        (Failure.SCANNER, "", "phase: scan; cause: platform"),
+    ],
+)
+def test_a_failed_build_is_recorded_as_one(
+    prod: FakeProduction, failure: Failure, options: str, record: str
+) -> None:
+    program = FakeProgram(prod)
+    output = "build: api: pushing the image\nerror: it fails\n  | error: x\n  fix: commit a fix\n"
+    program.build_errors["bbbbbbb"] = f'exit status {failure}: running "python":\n{output}'
+
+    assert prod.ops(f"deploy bbbbbbb --yes {options}") != 0
+
+    assert re.search(r"(?m)^error: it fails\n  \| error: x\n", prod.output)
+    assert 'running "python' not in prod.output
+    assert "no service has changed" in prod.output.lower()
+    assert prod.ops("releases") == 0
+    assert record in prod.output
+    assert "interruption" not in prod.output

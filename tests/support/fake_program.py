@@ -11,10 +11,11 @@ from honeydue.config.operation import Restore
 from honeydue.errors import OpsError
 from honeydue.release.history.history import History
 from honeydue.release.history.origin import Origin
+from honeydue.release.history.revision import timestamp
 from honeydue.release.planning import restore
 from honeydue.release.planning.plan import Plan
 from tests.support.fake_production import FakeProduction
-from tests.support.fake_pulumi import read_config
+from tests.support.fake_pulumi import read_config, urn
 from tests.support.releases import End, Production, settings_of
 
 
@@ -24,6 +25,8 @@ class FakeProgram:
     def __init__(self, prod: FakeProduction) -> None:
         self.ends: dict[str, End] = {"badbad0": "fails"}
         """How the rollout of each commit ends. The others pass."""
+        self.build_errors: dict[str, str] = {}
+        """The command provider's error for each commit whose build fails."""
         self.meanwhile: Callable[[], object] = lambda: None
         """Runs during each update."""
         self._prod = prod
@@ -66,6 +69,10 @@ class FakeProgram:
         self._run(replace(plan, drifts=drifts, origin=self._origin))
 
     def _run(self, plan: Plan) -> None:
+        if error := self.build_errors.get(plan.release.commit):
+            self._prod.set_history(plan.started({}, timestamp()))  # Pulumi then stops the program.
+            self._prod.pulumi.failing_urn = urn("command:local:Command", "release")
+            raise OpsError(error)
         end = self.ends.get(plan.release.commit, "passes")
         self._prod.set_history(Production(plan.history).run(plan, end).history)
         if end not in ("passes", "was broken"):

@@ -8,29 +8,30 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from honeydue.images.request import BuildRequest
+from honeydue.images.request import REQUEST, BuildRequest
 from tests.support.recording import Recorded
 
 
-def images(resource: Recorded) -> dict[str, str]:
-    """Return simulated build output, with a digest derived from each service."""
+def build_result(resource: Recorded) -> dict[str, Any]:
+    """Return what honeydue/images/build.py prints, with a digest derived from each service."""
     tool, *_, argument = shlex.split(resource.inputs["create"])
     if tool == "printf":
-        return dict(json.loads(argument)["images"])
-    request = BuildRequest.read(argument)
+        return dict(json.loads(argument))
+    request = BuildRequest.read(resource.inputs["environment"][REQUEST])
     digits = {"api": "a", "worker": "b", "admin": "c"}
-    return {
+    images = {
         image.service: f"{request.name(image)}@sha256:{digits.get(image.service, 'd') * 64}"
         for image in request.images
     }
+    unscanned = images if request.scan == "skipped" else request.unscanned
+    return {"images": images, "unscanned": list(unscanned), "built": 0}
 
 
 def vendor(resource: Recorded) -> Mapping[str, Any]:
     """Return the simulated provider outputs for a resource."""
     kind = resource.type.rpartition(":")[2]
     if kind == "Command" and resource.name.startswith("release"):
-        # what honeydue/images/build.py prints
-        return {"stdout": json.dumps({"images": images(resource), "built": 0})}
+        return {"stdout": json.dumps(build_result(resource))}
     if resource.type.startswith("kubernetes:") and kind == "Ingress":
         return {"id": "{namespace}/{name}".format_map(resource.inputs["metadata"])}
     if kind == "PrimaryIp":

@@ -19,8 +19,8 @@ from unittest import mock
 
 from honeydue.clients.registry import Credentials
 from honeydue.images import build
-from honeydue.images.request import BuildRequest, Image
-from honeydue.images.tools import BuildError
+from honeydue.images.request import REQUEST, BuildRequest, Image
+from honeydue.images.tools import ERROR, BuildError
 
 READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # "a:reads" in base64
@@ -28,7 +28,7 @@ PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
 STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
 FAKE_TOOL: Final = """\
     #!{python} -IS
-    import hashlib, json, os, pathlib, re, sys
+    import hashlib, json, os, pathlib, re, sys, time
 
     workspace = pathlib.Path(sys.argv[0]).parents[1]
     program, words = pathlib.Path(sys.argv[0]).name, sys.argv[1:]
@@ -40,7 +40,23 @@ FAKE_TOOL: Final = """\
         if part in line:
             print(text, file=sys.stderr)
             sys.exit(code)
-    if "--call=outline,format=json" in words:  # test_real_build.py asks the real one.
+    for part, text in json.loads((workspace / "hangs.json").read_text()).items():
+        if part in line:
+            (workspace / "hanging").write_text(str(os.getpid()))
+            print(text, file=sys.stderr, flush=True)
+            time.sleep(600)
+    if program == "trivy":  # This is a part of the report of trivy 0.70.
+        found = [
+            {{"VulnerabilityID": id, "PkgName": "pgx", "InstalledVersion": "v5.7.1"}}
+            | ({{"FixedVersion": fixed, "Status": "fixed"}} if fixed else {{"Status": "affected"}})
+            for part, id, fixed in json.loads((workspace / "vulnerabilities.json").read_text())
+            if part in words[-1]
+        ]
+        results = [{{"Target": "base"}}, {{"Target": "app", "Vulnerabilities": found}}]
+        assert words[words.index("--format") + 1] == "json"
+        print(json.dumps({{"SchemaVersion": 2, "Results": results if found else results[:1]}}))
+        sys.exit(int(words[words.index("--exit-code") + 1]) if found else 0)
+    elif "--call=outline,format=json" in words:  # test_real_build.py asks the real one.
         text = pathlib.Path(words[words.index("--file") + 1]).read_text()
         stage = text.partition("AS " + words[words.index("--target") + 1])[2].partition("FROM")[0]
         print(json.dumps({{"args": [{{"name": name}} for name in re.findall("ARG (.+)", stage)]}}))
@@ -94,7 +110,12 @@ class Workspace:
         self.release = self.commit()
         self.arguments: dict[str, str] = {}
         self.custom_images: list[Image] = []  # overrides honeyDue's three images
+        self.options: dict[str, Any] = {}  # other fields of the request
         self.fails: dict[str, tuple[int, str]] = {}
+        self.hangs: dict[str, str] = {}
+        """A call with such a part prints that text, and then never ends."""
+        self.vulnerabilities: list[tuple[str, str, str]] = []
+        """A part of an image's reference, an ID, and the fixed version or ""."""
         programs = folder / "bin"
         programs.mkdir()
         for name in ("docker", "trivy"):
@@ -123,13 +144,16 @@ class Workspace:
         return self.git("rev-parse", "--short", "HEAD")
 
     def prepare(self, release: str = "", *digests: str) -> str:
-        """Return the command's argument."""
-        (self.folder / "fails.json").write_text(json.dumps(self.fails))
+        """Return the request, and put it into the environment."""
+        for name in ("fails", "hangs", "vulnerabilities"):
+            (self.folder / f"{name}.json").write_text(json.dumps(getattr(self, name)))
         (self.folder / "calls").write_text("")
-        wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
+        usual = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
+        wanted = replace(BuildRequest.read(usual), **self.options)
         if self.custom_images:
-            wanted = replace(BuildRequest.read(wanted), images=self.custom_images).as_json()
-        return wanted
+            wanted = replace(wanted, images=self.custom_images)
+        self.environment[REQUEST] = wanted.as_json()
+        return wanted.as_json()
 
     def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
         """Run the command in this process, because its imports take longer than its work."""
@@ -142,7 +166,8 @@ class Workspace:
             try:
                 printed = json.dumps(build.main(wanted))
             except BuildError as failed:
-                return subprocess.CompletedProcess([], 1, "", f"{errors.getvalue()}{failed}\n")
+                output = f"{errors.getvalue()}{ERROR}{failed}\n"
+                return subprocess.CompletedProcess([], failed.failure, "", output)
         return subprocess.CompletedProcess([], 0, printed, errors.getvalue())
 
     def prints(self, release: str = "", *digests: str) -> dict[str, Any]:

@@ -270,3 +270,14 @@ class History(Record):
         for release in self.releases_of(self.restorable):
             known |= release.digests
         return known
+
+    @property
+    def unscanned_digests(self) -> set[str]:
+        """The images whose scan was skipped, according to the last deploy that has used each."""
+        is_unscanned = {
+            image: service in run.unscanned
+            for run in self.restorable
+            for service, image in run.images.items()
+            if service in run.commits
+        }
+        return {image for image in is_unscanned if is_unscanned[image]}

@@ -22,7 +22,7 @@ Action = Literal[
     "targeted",
 ]
 RevisionStatus = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
-Phase = Literal["infrastructure", "backup", "migration", "rollout", "verification"]
+Phase = Literal["infrastructure", "build", "scan", "backup", "migration", "rollout", "verification"]
 
 
 class Revision(Stored):
@@ -84,6 +84,8 @@ class Revision(Stored):
     # What its steps recorded
     ended: str = ""
     """When the run recorded its result. Versions before 3.4 did not store this."""
+    unscanned: tuple[str, ...] = ()
+    """The services whose images were built without a vulnerability scan."""
     backup: str = ""
     migrations: tuple[str, ...] = ()
     baseline: dict[str, Counts] = Field(default_factory=dict)
@@ -122,7 +124,7 @@ class Revision(Stored):
     @property
     def has_started(self) -> bool:
         """True if this run got far enough to migrate the database or to change a service."""
-        return self.phase not in ("infrastructure", "backup")
+        return self.phase not in ("infrastructure", "build", "scan", "backup")
 
     @property
     def measurement(self) -> dict[str, Counts]:

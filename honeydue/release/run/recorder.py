@@ -77,6 +77,7 @@ class Recorder:
             self.history = recording.with_results(
                 recording.with_release(self.history, built.release),
                 backup=backup,
+                unscanned=built.unscanned,
                 phase="migration" if migrations else "rollout",
                 migrations=migrations,
                 baseline=baseline,
@@ -98,7 +99,7 @@ class Recorder:
         if not self._plan.deploys and not built.release.is_like(self._plan.release):
             # `--replace` has rebuilt a lost image, with a different digest.
             started = self._plan.started({}, self._time)
-            started = recording.with_results(started, action="deploy")
+            started = recording.with_results(started, action="deploy", unscanned=built.unscanned)
             self.history = recording.with_release(started, built.release)
         if self.history.revisions[-1].status == "pending":
             self.history = recording.with_results(self.history, **results._asdict())

@@ -10,10 +10,11 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
+import tarfile
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -21,9 +22,12 @@ import pytest
 
 from honeydue.clients.registry import Credentials
 from honeydue.images.exporting import export
-from honeydue.images.request import BuildRequest, Image
+from honeydue.images.request import Image
+from honeydue.images.tools import Failure
 from rehearsal.home import REPOSITORY
 from tests.support.workspace import PREFIX, READ, READER, STAGES, Workspace
+
+BUILD = (sys.executable, "-m", "honeydue.images.build")
 
 
 def digests(images: dict[str, str]) -> list[str]:
@@ -95,7 +99,7 @@ def test_a_build_secret_reaches_docker_alone_and_is_never_shown(workspace: Works
     workspace.fails = {
         "buildx build": (1, failed_step("user canary\n0.2 no canary-0123456789abcdef"))
     }
-    assert "0.1 [secret]\n0.2 no [secret]\n" in workspace.run().stderr
+    assert "0.1 [secret]\n  | 0.2 no [secret]\n" in workspace.run().stderr
 
 
 def test_registry_credentials_have_the_form_of_docker_auth_config() -> None:
@@ -193,9 +197,7 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
     [
         ("buildx build", 1, f"failed to push {PREFIX}: 401 Unauthorized", "registry.token"),
         ("buildx build", 1, "metadata for docker.io/library/node: 401 Unauthorized", "Docker Hub"),
-        ("buildx build", 1, "Cannot connect to the Docker daemon", "start Docker"),
         ("buildx build", 1, "something new", "something new"),
-        ("trivy", 3, "CVE-2026-12345", "honeydue/trivyignore.yaml"),
     ],
 )
 @pytest.mark.gate
@@ -228,24 +230,91 @@ def failed_step(output: str) -> str:
 )
 def test_a_failed_step_is_identified_whatever_it_prints(workspace: Workspace, output: str) -> None:
     workspace.fails = {"buildx build": (1, failed_step(output))}
-    *_, printed, _, error, _ = workspace.run().stderr.splitlines()
-    assert printed == f"0.1 {output}"
+    workspace.custom_images = [Image(service="api", target="api")]
+    done = workspace.run()
+    *_, error, printed, _, _ = done.stderr.splitlines()
+    assert printed == f"  | 0.1 {output}"
     assert error == "error: the build of api failed in Dockerfile, at [api 2/3] RUN make"
+    assert done.returncode == Failure.STEP
 
 
-@pytest.mark.parametrize(
-    ("program", "output"),
-    [
-        ("buildx build", "#7 0.1 no target stage, not a git repository\nERROR: something new"),
-        ("trivy", "not a git repository"),
-    ],
-)
-@pytest.mark.gate
-def test_another_tools_output_is_not_blamed_on_a_setting(
-    workspace: Workspace, program: str, output: str
+def test_a_failed_build_is_reported_at_once_and_stops_the_others(workspace: Workspace) -> None:
+    wait = f"while [ ! -s {workspace.folder}/hanging ]; do sleep 0.05; done"
+    docker = (workspace.folder / "bin/docker").rename(workspace.folder / "bin/fake-docker")
+    (workspace.folder / "bin/docker").write_text(
+        f'#!/bin/sh\ncase "$*" in *"--target worker"*) {wait};; esac\nexec {docker} "$@"'
+    )
+    (workspace.folder / "bin/docker").chmod(0o755)
+    workspace.hangs = {"--target api": ""}
+    workspace.fails = {"--target worker": (1, failed_step("undefined: x"))}
+    assert "error: the build of worker failed" in workspace.run().stderr
+    with pytest.raises(ProcessLookupError):
+        os.kill(int((workspace.folder / "hanging").read_text()), 0)
+
+
+def test_no_line_is_so_long_that_pulumis_provider_stops_reading(workspace: Workspace) -> None:
+    workspace.fails = {"buildx build": (1, failed_step("minified;" * 10_000))}
+    lines = workspace.run().stderr.splitlines()
+    assert max(map(len, lines)) < 400
+    assert any("minified;" in line for line in lines)
+
+
+def test_a_slow_step_is_shown_while_it_runs_without_its_secret(workspace: Workspace) -> None:
+    workspace.environment["BUILD_SECRET_TOKEN"] = "canary"
+    workspace.custom_images = [Image(service="admin", target="admin", secrets=["TOKEN"])]
+    workspace.hangs = {"buildx build": "#8 [builder 4/7] RUN npm run build canary"}
+    workspace.prepare()
+    with subprocess.Popen(
+        BUILD, cwd=REPOSITORY, env=workspace.environment, stderr=subprocess.PIPE, text=True
+    ) as process:
+        assert process.stderr
+        shown = next(line for line in process.stderr if "admin:" in line)
+        os.kill(int((workspace.folder / "hanging").read_text()), signal.SIGKILL)
+        process.communicate()
+    assert shown == "build: admin: [builder 4/7] RUN npm run build [secret]\n"
+
+
+def test_a_stopped_docker_is_told_from_a_builder_of_another_context(workspace: Workspace) -> None:
+    workspace.fails = {"buildx build": (1, "ERROR: Cannot connect to the Docker daemon")}
+    assert "fix: docker buildx rm honeydue-builder" in workspace.run().stderr
+    workspace.fails["docker info"] = (1, "")
+    assert "Docker is not running" in workspace.run().stderr
+
+
+def test_a_missing_buildx_plugin_is_named(workspace: Workspace) -> None:
+    workspace.fails = {"docker buildx": (125, "unknown flag: --name")}
+    assert "fix: on a Mac: brew install docker-buildx" in workspace.run().stderr
+
+
+def test_an_image_with_rewritten_dates_is_not_unpacked(workspace: Workspace) -> None:
+    workspace.images()
+    rewritten = [call for call in workspace.calls if "rewrite-timestamp=true" in call]
+    assert ["unpack=false" in call for call in rewritten] == [True, True]
+
+
+@pytest.mark.parametrize("names", [("Page", "page"), ("Pages/a", "pages/b")])
+def test_names_that_differ_only_in_case_are_not_merged_on_a_mac(
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch, names: tuple[str, str]
 ) -> None:
-    workspace.fails = {program: (1, output)}
-    assert workspace.run().stderr.endswith("failed\n  fix: see the output above\n")
+    def extract_ignoring_case(archive: tarfile.TarFile, folder: Path) -> None:
+        for member in archive:
+            path = folder / member.name.lower()
+            if member.isdir():
+                path.mkdir(exist_ok=True)
+            else:
+                path.touch()
+
+    for name in names:
+        (workspace.app / name).parent.mkdir(exist_ok=True)
+        (workspace.app / name).touch()
+    monkeypatch.setattr(tarfile.TarFile, "extractall", extract_ignoring_case)
+    assert "differ only in case" in workspace.run(workspace.commit()).stderr
+
+
+def test_another_tools_output_is_not_blamed_on_a_setting(workspace: Workspace) -> None:
+    output = "#7 0.1 no target stage, not a git repository\nERROR: something new"
+    workspace.fails = {"buildx build": (1, output)}
+    assert workspace.run().stderr.endswith("\n  fix: see the output above\n")
 
 
 def test_an_invalid_commit_or_checkout_is_reported(workspace: Workspace) -> None:
@@ -299,21 +368,8 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
     (workspace.folder / "bin/trivy").write_text(
         f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
     )
-    command = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
+    workspace.prepare()
     run = partial(subprocess.check_output, cwd=REPOSITORY, env=workspace.environment)
     with ThreadPoolExecutor() as pool:
-        first, second = pool.map(run, [command, command])
+        first, second = pool.map(run, [BUILD, BUILD])
     assert json.loads(first)["images"] == json.loads(second)["images"]
-
-
-@pytest.mark.parametrize(("has_a_fix", "must_pass"), [(False, True), (True, False)])
-@pytest.mark.gate
-def test_a_finding_is_a_warning_without_a_fix_or_if_the_scan_need_not_pass(
-    workspace: Workspace, has_a_fix: bool, must_pass: bool
-) -> None:
-    unfixed = "" if has_a_fix else 'case "$*" in *--ignore-unfixed*) exit;; esac'
-    (workspace.folder / "bin/trivy").write_text(f"#!/bin/sh\n{unfixed}\necho CVE-2026-1; exit 3")
-    wanted = replace(BuildRequest.read(workspace.prepare()), must_pass_scan=must_pass)
-    build = [sys.executable, "-m", "honeydue.images.build", wanted.as_json()]
-    result = json.loads(subprocess.check_output(build, cwd=REPOSITORY, env=workspace.environment))
-    assert "CVE-2026-1" in result["warnings"][0]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import subprocess
+from typing import Any
 
 import pytest
 
 from honeydue.config.models.images import Digests
 from honeydue.config.models.settings import Settings
-from honeydue.images.images import Images
+from honeydue.images.images import Images, ImagesArgs
+from honeydue.images.request import REQUEST
 from ops.rebuild.images import build_missing
 from rehearsal.home import REPOSITORY
 from tests.support import sample
@@ -25,13 +27,9 @@ def settings(workspace: Workspace) -> Settings:
     )
 
 
-def declare(
-    settings: Settings, known: Digests, *, may_build: bool = True, must_pass_scan: bool = True
-) -> Recorded:
-    def program() -> None:
-        Images("release", settings, known, may_build=may_build, must_pass_scan=must_pass_scan)
-
-    return record(program, outputs=vendor).one("Command")
+def declare(settings: Settings, known: Digests, **options: Any) -> Recorded:
+    args = ImagesArgs(settings=settings, known=known, **options)
+    return record(lambda: Images("release", args), outputs=vendor).one("Command")
 
 
 def run(workspace: Workspace, command: Recorded) -> subprocess.CompletedProcess[str]:
@@ -40,7 +38,7 @@ def run(workspace: Workspace, command: Recorded) -> subprocess.CompletedProcess[
     return subprocess.run(
         shell,
         cwd=REPOSITORY,
-        env=workspace.environment,
+        env=workspace.environment | {REQUEST: command.inputs["environment"][REQUEST]},
         capture_output=True,
         text=True,
         check=False,
@@ -66,15 +64,15 @@ def test_an_unknown_image_is_an_error_if_it_may_not_be_built(
 def test_lost_images_are_built_even_if_an_optional_scan_fails(
     workspace: Workspace, settings: Settings
 ) -> None:
-    workspace.fails = {"trivy": (3, "CVE-2026-1")}
-    done = run(workspace, declare(settings, lost(settings), must_pass_scan=False))
+    workspace.vulnerabilities = [("api", "CVE-2026-1", "5.9.0")]
+    done = run(workspace, declare(settings, lost(settings), scan="advisory"))
     assert json.loads(done.stdout)["pushed"] == list(settings.builds)
 
 
 def test_a_vulnerability_does_not_stop_the_build_in_ops_rebuild(
     workspace: Workspace, settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    workspace.fails = {"trivy": (3, "CVE-2026-1")}
+    workspace.vulnerabilities = [("api", "CVE-2026-1", "5.9.0")]
     workspace.prepare()
     monkeypatch.setattr("tempfile.tempdir", str(workspace.folder))
     monkeypatch.setenv("BUILDX_BUILDER", "test")
@@ -83,9 +81,19 @@ def test_a_vulnerability_does_not_stop_the_build_in_ops_rebuild(
     assert len(build_missing(settings, {}, REPOSITORY)) == len(settings.builds)
 
 
+def test_the_command_that_pulumis_error_quotes_is_short(settings: Settings) -> None:
+    assert declare(settings, {}).inputs["create"].endswith(" -m honeydue.images.build")
+
+
+def test_the_build_of_another_repository_does_not_start_after_a_failed_one() -> None:
+    args = ImagesArgs(settings=sample.settings(sample.GROWN), known={})
+    first, second = record(lambda: Images("release", args), outputs=vendor).all("Command")
+    assert first.urn in second.depends_on
+
+
 def test_only_ignored_inputs_depend_on_the_operation(settings: Settings) -> None:
     deploy = declare(settings, {})
-    restore = declare(settings, lost(settings), may_build=False, must_pass_scan=False)
+    restore = declare(settings, lost(settings), may_build=False, scan="skipped", unscanned=["a"])
     for name in (deploy.inputs | restore.inputs).keys() - deploy.ignore_changes:
         assert deploy.inputs[name] == restore.inputs[name]
 

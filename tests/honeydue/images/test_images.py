@@ -12,7 +12,7 @@ import pulumi_command as command
 import pytest
 from pulumi import automation
 
-from honeydue.images.images import Images
+from honeydue.images.images import Images, ImagesArgs
 from rehearsal.home import REPOSITORY
 from rehearsal.plugins.server import start
 from tests.support import sample
@@ -36,7 +36,7 @@ def stack(
             sample.config("app.path", str(workspace.app)),
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Images("release", settings, {}, options, may_build=True, must_pass_scan=True)
+        images = Images("release", ImagesArgs(settings=settings, known={}), options)
         pulumi.export("images", images.images)
 
     (tmp_path / "state").mkdir()
@@ -49,7 +49,7 @@ def stack(
     }
     for name, value in {**workspace.environment, **variables}.items():
         monkeypatch.setenv(name, value)
-    (workspace.folder / "fails.json").write_text("{}")
+    workspace.prepare()
     (docker, docker_port), (commands, command_port) = start("docker"), start("command")
     monkeypatch.setenv("PULUMI_DEBUG_PROVIDERS", f"docker:{docker_port},command:{command_port}")
     stack = automation.create_or_select_stack("test", "honeydue", program)

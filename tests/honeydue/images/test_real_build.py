@@ -16,7 +16,7 @@ import pytest
 from honeydue.clients import registry
 from honeydue.clients.registry import Credentials
 from honeydue.images.buildx import BUILDER, dropped_arguments
-from honeydue.images.request import READER, SECRET, BuildRequest, Image
+from honeydue.images.request import READER, REQUEST, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
@@ -61,8 +61,10 @@ class Operator:
     def try_release(
         self, commit: str, *digests: str, app: str = ""
     ) -> subprocess.CompletedProcess[str]:
-        module = (sys.executable, "-m", "honeydue.images.build")
-        return self.run(*module, request(commit, self.prefix, app or str(self.app), digests, {}))
+        return self.build(request(commit, self.prefix, app or str(self.app), digests, {}))
+
+    def build(self, wanted: str) -> subprocess.CompletedProcess[str]:
+        return self.run("env", f"{REQUEST}={wanted}", sys.executable, "-m", "honeydue.images.build")
 
     def commit(self, *words: str) -> str:
         who = ("-c", "user.name=test", "-c", "user.email=test@honeydue.test")
@@ -186,8 +188,7 @@ def test_a_failed_step_is_reported_without_its_build_secret(
             commit=commit, prefix=operator.prefix, checkout=str(operator.app), setting="",
             images=[image],
         )  # fmt: skip
-        module = (sys.executable, "-m", "honeydue.images.build")
-        return with_token.run(*module, wanted.as_json()).stderr
+        return with_token.build(wanted.as_json()).stderr
 
     private = build_output("private")
     assert "not a git repository: [secret]" in private

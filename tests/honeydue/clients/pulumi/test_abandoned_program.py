@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import subprocess
 import sys
 
 import pytest
+
+from honeydue.application.stages import Stages
 
 ENDINGS = {
     "an interrupt while it starts": "raise KeyboardInterrupt",
@@ -48,3 +52,13 @@ def test_a_defect_of_the_program_keeps_its_stack_trace() -> None:
     errors = errors_of_a_program("atexit.register(lambda: 1 / 0); raise KeyError")
     assert "KeyError" in errors
     assert "ZeroDivisionError" in errors
+
+
+def test_a_step_that_outlives_the_program_leaves_no_coroutine_to_warn_of() -> None:
+    async def create() -> Stages:
+        return Stages()
+
+    stages, step = asyncio.run(create()), create()
+    with pytest.raises(RuntimeError, match="Event loop is closed"):
+        stages.wait(step)
+    assert inspect.getcoroutinestate(step) == inspect.CORO_CLOSED
