@@ -26,8 +26,9 @@ from ops.moving.json_cluster import JsonObject, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
 from ops.moving.take_over import rbac_rules, texts_of, users_of
-from ops.moving.values import KNOWN_AS_PLAIN, holds_a_secret
+from ops.moving.values import holds_a_secret
 from ops.moving.workloads import Workload, expand
+from ops.setup.plaintext import KNOWN_AS_PLAIN
 from ops.terminal import aligned
 
 _BOOKKEEPING: Final = (

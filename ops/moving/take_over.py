@@ -29,8 +29,9 @@ from ops.moving.images import ImageSources
 from ops.moving.json_cluster import JsonObject, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
-from ops.moving.values import KNOWN_AS_PLAIN, SecretNames, ServiceValues, holds_a_secret
+from ops.moving.values import SecretNames, ServiceValues, holds_a_secret
 from ops.moving.workloads import Workload, data_of, repository_of
+from ops.setup.plaintext import KNOWN_AS_PLAIN
 
 Fields = dict[str, Any]
 

@@ -9,56 +9,22 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config.models import validators
-from honeydue.config.models.preset import ENVIRONMENT
-from honeydue.config.models.variables import PUBLIC
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.workloads import Value, Workload, expand
+from ops.setup.plaintext import KNOWN_AS_PLAIN, is_harmless, is_plain, is_public
 
-KNOWN_AS_PLAIN: Final = {variable.name for variable in ENVIRONMENT}
 OF_THE_NEW_REDIS: Final = {REDIS_PASSWORD: "REDIS_PASSWORD", REDIS_URL: "REDIS_URL"}
 """Maps the placeholders for the new Redis's password and URL to the names of their secrets.
 
 The Pulumi program generates these two secrets, so their values are not imported.
 """
-_SECRET_NAME: Final = (
-    r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
-    r"|private|licen[sc]e|login$|verify$|signature)"
-)
-_HARMLESS_WORD: Final = (
-    r"[A-Za-z][a-z]{0,19}(?:[A-Z][a-z]{2,15}|URL|ID)*|[A-Z]{1,16}|[A-Za-z]{1,5}\d{1,3}"
-    r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
-)
-"""Matches a natural-language word or a small number, but not a generated secret."""
-_CREDENTIALS: Final = (
-    r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
-    r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
-    rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
-)
-"""Matches the syntax around a credential, to catch passwords made of ordinary words."""
-_REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_]\w*\}?|%\{\w+\}"
 
 
-def is_harmless(text: str) -> bool:
-    """Return True if nothing in the text looks like a secret, so it can be committed to git."""
-    text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
-    words = re.findall(r"[^\W_]+", text)
-    return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(
-        _CREDENTIALS, text
-    )
-
-
-def is_plain(name: str, value: Value, workload: Workload) -> bool:
+def _is_plain(name: str, value: Value, workload: Workload) -> bool:
     """Return whether the variable is safe to commit in plaintext."""
-    if name in KNOWN_AS_PLAIN or name.startswith(PUBLIC):
-        return True
-    is_a_path = re.search("(PATH|FILE|DIR)$", name) and value.text.startswith("/")
-    if (
-        is_a_path
-        or value.text.startswith(tuple(workload.mounts))
-        or value.text in ("true", "false")
-    ):
-        return not value.is_secret
-    return is_harmless(value.text) and not value.is_secret and not re.search(_SECRET_NAME, name)
+    if value.is_secret:
+        return is_public(name)
+    return is_plain(name, value.text) or value.text.startswith(tuple(workload.mounts))
 
 
 def holds_a_secret(kind: str, options: Mapping[str, Any]) -> bool:
@@ -173,7 +139,7 @@ class ServiceValues:
                 continue
             if REDIS_PASSWORD in text and text not in OF_THE_NEW_REDIS:
                 self.references[name] = text
-            elif text not in OF_THE_NEW_REDIS and is_plain(
+            elif text not in OF_THE_NEW_REDIS and _is_plain(
                 name, value._replace(text=text), self._workload
             ):
                 self.plain[name] = text
