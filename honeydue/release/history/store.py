@@ -59,7 +59,7 @@ def rewrite(resources: Entries, revision: Revision) -> None:
         if entry["type"] not in (STASH, ARCHIVE):
             continue
         for properties in (entry.get("inputs") or {}, entry.get("outputs") or {}):
-            part = properties.get("input", properties)
+            part: Any = properties.get("input", properties)
             for index, text in enumerate(part.get("revisions", ())):
                 if json.loads(text)["number"] == revision.number:
                     part["revisions"][index] = _as_json(revision)

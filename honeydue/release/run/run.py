@@ -75,7 +75,7 @@ class Declared:
     api: pulumi.Input[Cluster]
     ready_nodes: pulumi.Input[Sequence[pulumi.Resource]]
     digests: Mapping[str, pulumi.Output[str]]
-    unscanned: pulumi.Output[list[str]]
+    unscanned: pulumi.Input[list[str]]
 
     def not_held(self, *packages: str) -> list[pulumi.Resource]:
         """Return the resources of these provider packages that precede every remaining stage."""
