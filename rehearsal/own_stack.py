@@ -6,6 +6,7 @@ its accounts from Pulumi.rehearsal.yaml and is regenerated on each run.
 
 import base64
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -32,6 +33,8 @@ _ACCOUNTS: Final = (
     *("docker:registryAuth", "honeydue:registry"),
 )
 _REAL_CLUSTER_SETTINGS: Final = ("honeydue:images", "honeydue:move", "honeydue:inherited")
+_OPTIONAL: Final[tuple[str, ...]] = ("APNS_AUTH_KEY_", "APPLE_")
+"""How those of the sample's variables begin that a stack does not need."""
 _RUN_ON_THIS_MACHINE: Final = ("postgres", "restic", "redis", "traefik")
 """Images that the rehearsal replaces with local processes, which can reach the host network."""
 _HARMLESS: Final = (
@@ -113,10 +116,13 @@ class Copy:
         self._sample = self._document["config"]
         self._config = _section(read(stack), "config")
         self._secrets: dict[str, str] = {}
+        has_imported_values = "honeydue:inherited" in self._config
         self._replace_accounts(stack)
         self._replace_database(with_images=with_images)
         self._replace_variables()
         self._replace_secrets()
+        if has_imported_values and self._has_the_preset:
+            self._exempt_variables()
         self._disconnect_services(with_images=with_images)
         if with_images:
             self._use_checkouts()
@@ -173,10 +179,13 @@ class Copy:
     def _replace_variables(self) -> None:
         samples = self._sample["honeydue:environment"]
         if self._has_the_preset:
+            optional = _OPTIONAL
+            if "B2_BUCKET_NAME" not in _section(self._config, "honeydue:environment"):
+                optional += ("B2_",)
             for setting in ("honeydue:environment", "honeydue:secrets"):
-                required = [name for name in self._sample[setting] if not name.startswith("B2_")]
-                for name in required:
-                    _section(self._config, setting).setdefault(name, PLACEHOLDER)
+                for name in self._sample[setting]:
+                    if not name.startswith(optional):
+                        _section(self._config, setting).setdefault(name, PLACEHOLDER)
         names = []
         for owner in (self._config, *_services(self._config).values()):
             variables = owner.get("environment") or owner.get("honeydue:environment")
@@ -188,6 +197,16 @@ class Copy:
                     names.append(name)
         if names:
             self.replaced["Missing variables"] = ", ".join(names)
+
+    def _exempt_variables(self) -> None:
+        """Exempt every variable from validation. The list of the imported ones is encrypted."""
+        hashes = []
+        for name, value in _section(self._config, "honeydue:environment").items():
+            text = str(value).lower() if isinstance(value, bool) else str(value)
+            data = json.dumps({"variable": ascii((str(name), text))}, separators=(",", ":"))
+            hashes.append(hashlib.sha256(data.encode()).hexdigest()[:10])
+        self._secrets["honeydue:inherited"] = " ".join(hashes)
+        self.untried["Your variables"] = "some were imported, so the preset has validated none"
 
     def _replace_database(self, *, with_images: bool) -> None:
         own = _section(self._config, "honeydue:database")

@@ -27,7 +27,7 @@ from ops.pulumi import passphrase
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
 from ops.runner import Commands
-from ops.setup import answers, questions, safeguards, staging
+from ops.setup import answers, env_file, questions, safeguards, staging
 from ops.setup.questions import Question, fill
 
 MOVING_IN: Final = "docs/moving-in.md"
@@ -64,7 +64,10 @@ def init(
     if kubeconfig and not stack.outputs():
         answers.keep_encryption(stack, stack.settings.zone_id)
         old_cluster.current.take_over(stack, kubeconfig)
-    fill(stack, questions.remaining_questions(stack))
+    fill(stack, questions.machine_questions(stack))
+    if stack.name == stacks.PRODUCTION and not kubeconfig:
+        env_file.offer_import(stack)
+    fill(stack, questions.application_questions(stack))
     safeguards.decide(stack, BACKUPS)
     fill(stack, questions.database_questions(stack))
     fill(stack, questions.placeholder_questions(stack))

@@ -121,14 +121,12 @@ def report(settings: Settings, kubeconfig: str) -> str:
     lines = [
         ("In both clusters", ", ".join(others)),
         ("One cluster at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
-        *(
-            (
-                "Before new pods start",
-                f"{pre_deploy_job.service_name}: {shlex.join(pre_deploy_job.command)}",
-            )
-            for pre_deploy_job in pre_deploy_jobs(services)
-        ),
     ]
+    migrations = [
+        f"{job.service_name}: {shlex.join(job.command)}" for job in pre_deploy_jobs(services)
+    ]
+    none = "nothing: no migration was found. If its Job has expired, set the service's preDeploy"
+    lines += (("Before new pods start", migration) for migration in migrations or [none])
     running = "\n    ".join(["What will run:", *aligned(lines)])
     if left_out := as_text(CoverageReport(old, settings).lines()):
         return f"{running}\n\n{left_out}"

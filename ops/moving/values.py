@@ -9,6 +9,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config.models import validators
+from honeydue.config.models.services import REDIS
+from ops.moving import calls
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.workloads import Value, Workload, expand
 from ops.setup.plaintext import KNOWN_AS_PLAIN, is_harmless, is_plain, is_public
@@ -104,6 +106,7 @@ class ServiceValues:
         self.references: dict[str, str] = {}
         """Variables whose values reference a secret as `$(NAME)`."""
         self.files: dict[str, dict[str, str]] = {}
+        self._may_call_redis = REDIS not in calls.forbidden(old, workload)
         self._read_variables()
         self._read_files()
         self.entrypoint = list(self._words("command"))
@@ -132,10 +135,13 @@ class ServiceValues:
             self.names.add(name)
         return name
 
+    def _is_wanted(self, text: str) -> bool:
+        return can_be_a_setting(text) and (self._may_call_redis or REDIS_PASSWORD not in text)
+
     def _read_variables(self) -> None:
         for name, value in self._workload.variables.items():
             text = self._old.translated(value.text, name)
-            if not can_be_a_setting(text) or not re.fullmatch(r"[A-Za-z_][\w.-]*", name):
+            if not self._is_wanted(text) or not re.fullmatch(r"[A-Za-z_][\w.-]*", name):
                 continue
             if REDIS_PASSWORD in text and text not in OF_THE_NEW_REDIS:
                 self.references[name] = text
@@ -151,7 +157,7 @@ class ServiceValues:
             text = self._old.translated(value.text, value.key)
             if text not in OF_THE_NEW_REDIS:  # `$(REDIS_PASSWORD)` is not expanded in files.
                 text = self._old.translated(value.text)
-            if not can_be_a_setting(text):
+            if not self._is_wanted(text):
                 continue
             if value.is_secret or not is_harmless(text) or text in OF_THE_NEW_REDIS:
                 is_a_name = re.fullmatch(validators.VARIABLE, value.key)

@@ -17,6 +17,7 @@ from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.cloudflare.check_zone import ssl_for
+from honeydue.config import stacks
 from honeydue.config.models import services, validators
 from honeydue.config.models.cluster import HcloudToken
 from honeydue.config.models.dns import CloudflareToken
@@ -136,15 +137,21 @@ def registry_token(stack: Stack, right: Literal["read", "write"]) -> str:
 
 
 def plain(variable: Variable) -> str:
-    question = f"{variable.name}: {variable.meaning}, such as {variable.example}"
-    return ask(question, variable.check)
+    example = f", such as {variable.example}" if variable.example else ""
+    return ask(f"{variable.name}: {variable.meaning}{example}", variable.check)
 
 
-def secret(variable: Variable) -> str:
+def secret(stack: Stack, variable: Variable) -> str:
     """Generate a secret, read it from a file, or prompt for it, depending on its `source`."""
-    if variable.source.endswith("|"):
-        return secrets.token_urlsafe(48)
     question = f"{variable.name}: {variable.meaning}"
+    if variable.source.endswith("|"):
+        exists = (
+            f"Does production already have a {variable.name}? yes or no\n"
+            "With no, a new one is generated, which logs out every user of an existing database."
+        )
+        if stack.name != stacks.PRODUCTION or ask(exists, validators.one_of("yes", "no")) == "no":
+            return secrets.token_urlsafe(48)
+        return ask(question, variable.check, hidden=True)
     if variable.source:
         return ask(f"{question}; enter the path of the file", _content(variable.check))
     return ask(question, variable.check, hidden=True)

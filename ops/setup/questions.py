@@ -8,13 +8,13 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from honeydue.config import stacks
-from honeydue.config.changes import BACKUPS, PRESET, RELEASE, SERVICES, value
+from honeydue.config.changes import BACKUPS, ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, value
 from honeydue.config.loading import messages
-from honeydue.config.models import services, settings, validators
+from honeydue.config.models import preset, services, settings, validators
 from honeydue.config.models.alerts import is_configured
 from honeydue.config.models.cluster import ClusterName
 from honeydue.config.models.images import RegistryNamespace, UserName
-from honeydue.config.models.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
+from honeydue.config.models.preset import Variable, is_honeydue
 from honeydue.config.models.validators import filled_in
 from honeydue.config.models.variables import OF_REDIS, fingerprint
 from honeydue.images.checkout import Checkout
@@ -42,11 +42,15 @@ class Question(NamedTuple):
     secret: bool = False
 
 
+def is_unset(setting: object) -> bool:
+    return MISSING in str(setting or MISSING)
+
+
 def fill(stack: Stack, questions: Iterable[Question]) -> None:
     """Obtain and save a value for each of these settings that is still unset."""
     config = stack.settings.decrypted()
     for question in questions:
-        if MISSING in str(value(config, question.path.removesuffix("[0]")) or MISSING):
+        if is_unset(value(config, question.path.removesuffix("[0]"))):
             answer = question.answer()
             stack.settings.set(question.path, answer, secret=question.secret)
             print(f"  {question.path}  {'set' if question.secret else answer}")
@@ -78,9 +82,18 @@ def ask_about_the_product(stack: Stack) -> None:
 
 
 def _drop_placeholders_of_the_preset(stack: Stack) -> None:
-    for path in (f"honeydue:environment.{variable.name}" for variable in ENVIRONMENT):
+    """Also drop the mount of Apple's key, unless the operator has set that secret."""
+    for path in (f"{ENVIRONMENT}.{variable.name}" for variable in preset.PLAIN):
         if stack.settings.get(path) == MISSING:
             stack.settings.set(path, None)
+    apns_path = stack.settings.get(f"{ENVIRONMENT}.{preset.APNS_PATH}")
+    if not apns_path or stack.settings.get(f"{SECRETS}.{preset.APNS_KEY}"):
+        return
+    stack.settings.set(f"{ENVIRONMENT}.{preset.APNS_PATH}", None)
+    for name in stack.settings.services:
+        files = stack.settings.get(f"{SERVICES}.{name}.files") or {}
+        if files.pop(apns_path, None):
+            stack.settings.set(f"{SERVICES}.{name}.files", files or None)
 
 
 def _ask_for_the_registry(stack: Stack) -> None:
@@ -121,6 +134,9 @@ def database_questions(stack: Stack) -> Iterator[Question]:
         yield _field_question("database.user", "The application's database user")
         yield _field_question("database.password", "The database user's password")
     if has_backups:
+        if is_honeydue(declared):  # An imported env file may have another name for it.
+            (user,) = (known for known in preset.PLAIN if known.name == preset.DATABASE["user"][1])
+            yield Question(f"{ENVIRONMENT}.{user.name}", partial(answers.plain, user))
         for part, question in BUCKET.items():
             yield _field_question(f"database.backups.{part}", question)
         random = partial(secrets.token_urlsafe, 48)
@@ -146,21 +162,39 @@ def vendor_questions(stack: Stack) -> Iterator[Question]:
     yield Question("honeydue:dns.zoneId", lambda: answers.zone_id(stack))
 
 
-def remaining_questions(stack: Stack) -> Iterator[Question]:
+def machine_questions(stack: Stack) -> Iterator[Question]:
     if not stack.outputs():
         yield Question(K3S, lambda: str(k3s.newest_tested()))
     yield Question("honeydue:operator.apiCidrs[0]", answers.own_address)
     yield Question("honeydue:operator.sshPublicKey", lambda: answers.ssh_key(stack))
     yield from _commit_questions(stack)
-    for variable in _needed(ENVIRONMENT, stack):
-        yield Question(f"honeydue:environment.{variable.name}", partial(answers.plain, variable))
+
+
+def application_questions(stack: Stack) -> Iterator[Question]:
+    yield from _variable_questions(stack)
     if services.built(stack.settings.services):
         yield Question(WRITING_TOKEN, partial(answers.registry_token, stack, "write"), secret=True)
     if stack.settings.get(_AUTH):
         yield Question(READING_TOKEN, partial(answers.registry_token, stack, "read"), secret=True)
     for variable in _secrets(stack):
-        path = f"honeydue:secrets.{variable.name}"
-        yield Question(path, partial(answers.secret, variable), secret=True)
+        path = f"{SECRETS}.{variable.name}"
+        yield Question(path, partial(answers.secret, stack, variable), secret=True)
+
+
+def _variable_questions(stack: Stack) -> Iterator[Question]:
+    """Ask for each variable that the preset requires, or that has a placeholder."""
+    if not is_honeydue(stack.settings.services):
+        return
+    needed = {variable.name for variable in _needed(preset.ENVIRONMENT, stack)}
+    for variable in preset.PLAIN:
+        path = f"{ENVIRONMENT}.{variable.name}"
+        if variable.name not in needed and stack.settings.get(path) != MISSING:
+            continue
+        key_id = stack.settings.get(f"{ENVIRONMENT}.APNS_KEY_ID")
+        if variable.name == "APNS_AUTH_KEY_ID" and key_id:  # Ask only once.
+            yield Question(path, partial(str, key_id))
+        else:
+            yield Question(path, partial(answers.plain, variable))
 
 
 def _commit_questions(stack: Stack) -> Iterator[Question]:
@@ -184,7 +218,7 @@ def _secrets(stack: Stack) -> Iterable[Variable]:
     These are the secrets that a service references, and those that the built-in configuration for
     the honeyDue application (the preset) requires, if the stack uses it.
     """
-    wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
+    wanted = {variable.name: variable for variable in _needed(preset.SECRETS, stack)}
     for service in stack.settings.services.values():
         for name in sorted(service.named_secrets - set(OF_REDIS)):
             is_file = any(file.secret == name for file in service.files.values())
@@ -199,13 +233,15 @@ def _secrets(stack: Stack) -> Iterable[Variable]:
 def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
     """Yield those of `variables` that the honeyDue application requires and has no default for.
 
-    Yield nothing if the stack runs another application. If the settings were imported from an
-    existing cluster, skip the variables that were unset there.
+    Yield nothing if the stack runs another application. If the settings were imported, skip the
+    variables that the application runs without. One value of B2 requires all four.
     """
     inherited = stack.settings.inherited
+    written = {*(stack.settings.get(ENVIRONMENT) or ()), *(stack.settings.get(SECRETS) or ())}
     if not is_honeydue(stack.settings.services):
         return
     for variable in variables:
         ran_without = fingerprint(variable.name, None) in inherited
-        if variable.required and not variable.default and not ran_without:
+        completes_b2 = variable.name in preset.B2 and preset.B2 & written
+        if ((variable.required and not variable.default) or completes_b2) and not ran_without:
             yield variable

@@ -85,7 +85,7 @@ def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
         print(f"{stack} will share these values with production:")
         lines = [(f"  {n}", path, repr(holder[key])) for n, (path, holder, key) in entries.items()]
         print("\n".join(aligned(lines)))
-    known = preset.ENVIRONMENT if is_honeydue else ()
+    known = preset.PLAIN if is_honeydue else ()
     harmless = {f"{ENVIRONMENT}.{variable.name}" for variable in known}
     if all(path in harmless for path, _, _ in entries.values()):
         return

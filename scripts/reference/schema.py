@@ -92,7 +92,7 @@ def _setting(setting: Setting, path: str) -> Schema:
 def _shared_variables(path: str) -> Schema:
     """Allow any variable, and describe those of the preset."""
     value = _any_of(_value(SecretStr if path == SECRETS else Text, path), _NULL)
-    known = preset.SECRETS if path == SECRETS else preset.ENVIRONMENT
+    known = preset.SECRETS if path == SECRETS else preset.PLAIN
     described = {
         variable.name: {"description": f"honeyDue preset: {variable.meaning}."}
         for variable in known

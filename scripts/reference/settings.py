@@ -34,7 +34,8 @@ yaml-language-server complete keys and flag typos and plaintext secrets. `pulumi
 full validation, which also finds missing and conflicting settings."""
 _PRESET: Final = f"""\
 With `honeydue:preset: honeydue`, these variables are validated and get these defaults. Other
-variables are passed through unchanged. The placeholders in the defaults are:
+variables are passed through unchanged. An unconfirmed name is conventional, but we have not seen
+honeyDue read it, so compare it with your env file. The placeholders in the defaults are:
 
 - `{{api}}`: the API's first host. `{{hosts}}`: all of its hosts.
 - `{{origins}}`: the URLs of the admin panel and of the API's other hosts.
@@ -56,6 +57,9 @@ def render() -> str:
     for key, variables in (("environment", preset.ENVIRONMENT), ("secrets", preset.SECRETS)):
         header = ("Variable", "Default", "Read by", "Description")
         blocks += [f"Under `honeydue:{key}`:", table(header, map(_variable, variables))]
+    blocks.append("`Pulumi.prod.yaml` also sets these, which the preset does not validate:")
+    rows = ((_name(variable), _description(variable)) for variable in preset.OF_THE_STACK_FILE)
+    blocks.append(table(("Variable", "Description"), rows))
     return page("Settings reference", _INTRODUCTION, *blocks)
 
 
@@ -123,7 +127,14 @@ def _range(metadata: list[Any]) -> str:
 def _variable(variable: preset.Variable) -> tuple[str, ...]:
     unset = "**required**" if variable.required else "none"
     default = f"`{variable.default}`" if variable.default else unset
+    return _name(variable), default, ", ".join(variable.targets), _description(variable)
+
+
+def _name(variable: preset.Variable) -> str:
+    return f"`{variable.name}`" + (" (unconfirmed)" if variable.name in preset.UNCONFIRMED else "")
+
+
+def _description(variable: preset.Variable) -> str:
     example = f", such as `{variable.example}`" if variable.example else ""
     assert variable.meaning, f"{variable.name} needs a meaning"
-    description = f"{variable.meaning[0].upper()}{variable.meaning[1:]}{example}."
-    return f"`{variable.name}`", default, ", ".join(variable.targets), description
+    return f"{variable.meaning[0].upper()}{variable.meaning[1:]}{example}."

@@ -17,12 +17,12 @@ from pydantic.fields import FieldInfo
 
 from honeydue import suggest
 from honeydue.config.models.base import REMOVE, Error, Instructions, Place, as_text, names_in
-from honeydue.config.models.preset import ENVIRONMENT, SECRETS
+from honeydue.config.models.preset import PLAIN, SECRETS
 from honeydue.config.models.services import MountedFile, ServiceConfig
 
 Fields = Mapping[Place, FieldInfo]
 UNKNOWN: Final = "is unknown"
-_VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
+_VARIABLES: Final = {"environment": PLAIN, "secrets": SECRETS}
 _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
 
 

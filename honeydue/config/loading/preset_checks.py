@@ -9,7 +9,7 @@ from typing import Final
 
 from honeydue.config.loading.variable_checks import checked
 from honeydue.config.models.base import REMOVE, Error, Instructions
-from honeydue.config.models.preset import CONNECTIONS, ENVIRONMENT, SECRETS
+from honeydue.config.models.preset import B2, CONNECTIONS, ENVIRONMENT, SECRETS
 
 _PLACEHOLDER: Final = re.compile(
     # Match xxx and TODO only as whole words, because a random token may contain them. Do not match
@@ -18,7 +18,6 @@ _PLACEHOLDER: Final = re.compile(
     r"|(?<![a-z0-9])(x{3,}|todo|tbd|fixme)(?![a-z0-9])|<[a-z0-9 _./…-]*>",
     re.IGNORECASE,
 )
-_B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
 _RISKY_VALUES: Final = (
     ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
     (
@@ -37,6 +36,10 @@ _RISKY_VALUES: Final = (
 )
 
 
+def is_placeholder(value: str) -> bool:
+    return bool(_PLACEHOLDER.search(value))
+
+
 def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
     """Validate the variables that the honeyDue application reads.
 
@@ -47,7 +50,7 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
             name = variable.name
             if name in values and place != setting:
                 yield (name,), f"belongs in honeydue:{place}", REMOVE
-            elif _PLACEHOLDER.search(str(values.get(name))):
+            elif is_placeholder(str(values.get(name))):
                 yield (name,), "is still a placeholder", ""
             elif name in values:
                 yield from checked(name, str(values[name]), variable.check)
@@ -57,10 +60,10 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
 
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
     """Yield an error for each missing Backblaze B2 setting, if only some of them are set."""
-    given = _B2 & {name for name, value in values.items() if value}
+    given = B2 & {name for name, value in values.items() if value}
     if not given:
         return
-    for name in _B2 - given:
+    for name in B2 - given:
         setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
         yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
 
@@ -72,7 +75,8 @@ def warnings(
 
     `share` is the number of database connections that each pod may open.
     """
-    if int(environment.get(CONNECTIONS, 0)) > share:
+    connections = environment.get(CONNECTIONS, "")  # An imported value may be anything.
+    if connections.isdecimal() and int(connections) > share:
         cause = "exceeds each pod's share of database.maxConnections during a rollout"
         yield (
             ("environment", CONNECTIONS),

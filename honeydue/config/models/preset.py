@@ -10,7 +10,7 @@ to the application.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -19,7 +19,7 @@ from honeydue.config.models.base import as_text
 from honeydue.config.models.database import DatabaseSettings
 from honeydue.config.models.services import ALL, Service, Services
 from honeydue.config.models.validators import Check, matching, number, one_of
-from honeydue.config.models.variables import build_arguments
+from honeydue.config.models.variables import build_arguments, fingerprint
 
 Target = Literal["api", "worker", "admin"]
 TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
@@ -28,6 +28,9 @@ _BOTH: Final[tuple[Target, ...]] = ("api", "worker")
 CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
 DEFAULT_CONNECTIONS: Final = 13
 APNS_PORT: Final = 2197  # Apple's alternative port for push notifications
+APNS_KEY: Final = "APNS_AUTH_KEY"
+APNS_PATH: Final = "APNS_AUTH_KEY_PATH"
+B2: Final = frozenset({"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"})  # all or none
 DATABASE: Final = {
     "host": ("environment", "DB_HOST"),
     "port": ("environment", "DB_PORT"),
@@ -43,6 +46,22 @@ OF_ONE_STACK: Final = (
     *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
 )
 """Variables that point to production's data or hosts, and are not copied to a staging stack."""
+UNCONFIRMED: Final = (
+    *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
+    *("DB_PORT", "POSTGRES_DB", "POSTGRES_USER", "DB_SSLMODE"),
+    *(CONNECTIONS, "DB_MAX_IDLE_CONNS", "DB_MAX_LIFETIME"),
+    *("EMAIL_HOST", "EMAIL_PORT", "EMAIL_USE_TLS", "EMAIL_HOST_USER", "DEFAULT_FROM_EMAIL"),
+    *("APNS_KEY_ID", "APNS_AUTH_KEY_ID", APNS_PATH, "APNS_TEAM_ID", "APNS_USE_SANDBOX"),
+    *(*B2, "B2_REGION"),
+)
+"""Names that are conventional, but that we have not seen honeyDue read."""
+_ALWAYS_CHECKED: Final = ("DB_HOST", "NEXT_PUBLIC_API_URL")
+"""These are validated even if imported: the old cluster is on a different network, and its admin
+panel did not read this URL at runtime."""
+_ONCE_LISTED: Final = (
+    r"FCM_PROJECT_ID|FEATURE_(PUSH|EMAIL|WEBHOOKS|ONBOARDING_EMAILS|PDF_REPORTS|WORKER)_ENABLED"
+)
+"""Version 3.5 gave these to api and worker even without `secrets: all`, so existing pods have them."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +87,9 @@ _boolean = one_of("true", "false")
 _hour = number(0, 23)
 _port = number(1, 65535)
 _name = matching(r"[A-Za-z_][A-Za-z0-9_-]{0,62}", "letters, digits, - and _")
+_bundle_id = matching(
+    r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"
+)
 _apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
 
 
@@ -89,7 +111,7 @@ ENVIRONMENT: Final = (
     # PostgreSQL, which runs outside of the cluster
     Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
     Variable("DB_PORT", _port, "5432", meaning="the port of the database server"),
-    Variable("POSTGRES_DB", _name, "{database}", meaning="the name of the database"),
+    Variable("POSTGRES_DB", _name, "{database}", example="honeyDue", meaning="the name of the database, with its capital letters"),
     Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's database user"),
     Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full", meaning="the TLS mode of the database connection"),
     Variable(CONNECTIONS, number(1, 100_000), "{connections}", meaning="the maximum number of database connections per pod"),
@@ -104,24 +126,30 @@ ENVIRONMENT: Final = (
     # Apple push notifications; the key itself is the secret APNS_AUTH_KEY
     Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
     Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team ID at developer.apple.com, under Membership"),
-    Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
+    Variable("APNS_TOPIC", _bundle_id, example="com.myhoneydue.app", meaning="the app's bundle identifier"),
     Variable("APNS_USE_SANDBOX", _boolean, "false", meaning="whether push notifications use Apple's sandbox"),
-    # Google push notifications, with the secret FCM_SERVER_KEY
-    _optional("FCM_PROJECT_ID", validators.plain, meaning="the Firebase project for push notifications"),
     # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
     _optional("B2_BUCKET_NAME", validators.bucket, meaning="the Backblaze B2 bucket for uploads"),
     _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com", meaning="the S3 endpoint of the upload bucket"),
     _optional("B2_REGION", validators.plain, "us-west-004", meaning="the region of the upload bucket"),
-    # Notification schedule and feature flags
+    # Notification schedule
     *(_optional(f"{task}_HOUR", _hour, hour, ("worker",), meaning="the hour (UTC) at which the worker sends this notification") for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
-    *(_optional(f"FEATURE_{name}_ENABLED", _boolean, "true", meaning="whether this feature is enabled") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
 )
+
+OF_THE_STACK_FILE: Final = (
+    Variable("APNS_AUTH_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the other possible name of APNS_KEY_ID"),
+    Variable(APNS_PATH, validators.plain, meaning="where `files` mounts the secret APNS_AUTH_KEY"),
+    Variable("APPLE_CLIENT_ID", _bundle_id, example="com.myhoneydue.app", meaning="the app's bundle identifier, without which Sign in with Apple rejects everybody"),
+)
+"""Variables that the shipped stack file sets. They pass through like unknown ones, and only `ops init`
+checks them, so that an older stack stays valid and keeps its pods."""
+PLAIN: Final = (*ENVIRONMENT, *OF_THE_STACK_FILE)
 
 SECRETS: Final = (
     Variable("SECRET_KEY", validators.random_secret, meaning="the key that signs sessions and tokens", source="openssl rand -base64 48 |"),
     Variable("POSTGRES_PASSWORD", validators.password, meaning="the password of POSTGRES_USER"),
     Variable("EMAIL_HOST_PASSWORD", validators.secret, meaning="the password of EMAIL_HOST_USER"),
-    Variable("APNS_AUTH_KEY", validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
+    Variable(APNS_KEY, validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
     _optional("FCM_SERVER_KEY", validators.secret, meaning="the Firebase Cloud Messaging server key"),
     _optional("B2_KEY_ID", validators.secret, meaning="the key ID for the upload bucket"),
     _optional("B2_APP_KEY", validators.secret, meaning="the application key for the upload bucket"),
@@ -221,6 +249,7 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
     if not target:
         return dict(environment) if service.secrets == ALL else {}
     readers = {variable.name: variable.targets for variable in ENVIRONMENT}
+    readers |= {name: _BOTH for name in environment if re.fullmatch(_ONCE_LISTED, name)}
     readers |= dict.fromkeys(build_arguments(environment), ("admin",))
     return {
         name: value
@@ -228,6 +257,12 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
         if target in readers.get(name, ())
         or (service.secrets == ALL and (name not in readers or target == "admin"))
     }
+
+
+def exemptions(imported: Mapping[str, str], absent: Iterable[str]) -> str:
+    """Return the value of `honeydue:inherited`, given what the application runs with and without."""
+    pairs = [*imported.items(), *((name, None) for name in sorted(absent))]
+    return " ".join(fingerprint(*pair) for pair in pairs if pair[0] not in _ALWAYS_CHECKED)
 
 
 def connections_per_pod(database: DatabaseSettings, declared: Services) -> int:

@@ -76,8 +76,8 @@ class Settings(Section):
     """State of the move from an existing cluster. `ops init` and `ops move` maintain
     it for as long as the old cluster exists."""
     inherited: SecretStr = SecretStr("")
-    """Fingerprints of the variables that `ops init` imported from the old cluster. Those values are
-    exempt from validation."""
+    """Fingerprints of the variables that `ops init` imported from the old cluster or an env file.
+    Those values are exempt from validation."""
     operator: Operator
     """Administrative access to the cluster: firewall allowlists and the SSH key."""
     cluster: ClusterSettings

@@ -136,7 +136,7 @@ def host_or_public_address(value: str) -> str:
     return value
 
 
-_NOT_PUBLIC: Final = (
+NOT_PUBLIC: Final = (
     *map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")),
     *map(ip_network, ("127.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16")),
     *map(ip_network, ("::1/128", "fc00::/7", "fe80::/10")),
@@ -155,7 +155,7 @@ def operator_network(value: object) -> IPv4Network | IPv6Network:
         ) from None
     if parsed.prefixlen < (16 if parsed.version == 4 else 32):
         raise ValueError("would admit too much of the internet; use /16 (IPv6: /32) or narrower")
-    if any(parsed.version == other.version and parsed.overlaps(other) for other in _NOT_PUBLIC):
+    if any(parsed.version == other.version and parsed.overlaps(other) for other in NOT_PUBLIC):
         raise ValueError("is not a public network; use the public IP that you connect from")
     return parsed
 

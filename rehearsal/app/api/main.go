@@ -10,6 +10,7 @@ import (
 
 	"github.com/hibiken/asynq"
 
+	"honeydue.example/app/internal/push"
 	"honeydue.example/app/internal/queue"
 	"honeydue.example/app/internal/web"
 )
@@ -23,6 +24,7 @@ func main() {
 		fmt.Println(os.Args[1], "is done")
 		return
 	}
+	push.RequireKey()
 	http.HandleFunc("GET /api/database", func(w http.ResponseWriter, _ *http.Request) {
 		if err := connect(""); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)

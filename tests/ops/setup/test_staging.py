@@ -15,7 +15,10 @@ from tests.support.fake_production import HOST, SECRETS, FakeProduction
 from tests.support.fake_pulumi import read_config, secure
 
 
-def test_staging_gets_none_of_the_credentials_for_productions_data(prod: FakeProduction) -> None:
+def test_staging_gets_none_of_the_credentials_for_productions_data(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("none\n"))
     secrets = sample.CONFIG["secrets"] | {"DATABASE_URL": "postgres://production"}
     prod.edit(
         {

@@ -17,6 +17,7 @@ config:
       # Deploys are verified with paths that use the database. `ops init` asks for the first.
       # smokeTest: [/api/version/, { path: /api/tasks/, login: true }]
       secrets: all
+      files: { /secrets/apns/apns_auth_key.p8: { secret: APNS_AUTH_KEY } }
       calls: [redis]
       cpu: 250m
       disk: 5Gi # enough for fifty concurrent uploads
@@ -25,7 +26,10 @@ config:
     worker:
       build: { target: worker }
       singleton: true # two workers would send every email twice
+      port: 6060 # only for its health check
+      healthcheck: /health
       secrets: all
+      files: { /secrets/apns/apns_auth_key.p8: { secret: APNS_AUTH_KEY } }
       calls: [redis]
       cpu: 200m
       stopSeconds: 60
@@ -71,13 +75,20 @@ config:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
   # The application's variables. Defaults: docs/reference/settings.md#preset-variables
+  # `ops init` offers to import them from deploy/prod.env in the application's checkout.
   honeydue:environment:
     DB_HOST: CHANGE_ME
+    POSTGRES_DB: CHANGE_ME
     POSTGRES_USER: CHANGE_ME
     EMAIL_HOST: CHANGE_ME
     EMAIL_HOST_USER: CHANGE_ME
     APNS_KEY_ID: CHANGE_ME
+    APNS_AUTH_KEY_ID: CHANGE_ME # the same ID, because we do not know which name honeyDue reads
+    APNS_AUTH_KEY_PATH: /secrets/apns/apns_auth_key.p8 # as in the `files` of api and worker
     APNS_TEAM_ID: CHANGE_ME
     APNS_TOPIC: CHANGE_ME
+    APPLE_CLIENT_ID: CHANGE_ME
+    B2_BUCKET_NAME: CHANGE_ME # Without uploads, delete this line and the next.
+    B2_ENDPOINT: CHANGE_ME
   # Who gets a kubeconfig. If you change a number, `pulumi up` issues a new one and revokes the old.
   honeydue:kubeconfigs: { operator: 1 }

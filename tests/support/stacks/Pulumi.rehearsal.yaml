@@ -18,6 +18,7 @@ config:
       # A release that fails one of these requests is rejected.
       smokeTest: [/api/database, { path: /api/me, login: true }]
       secrets: all
+      files: { /secrets/apns/apns_auth_key.p8: { secret: APNS_AUTH_KEY } }
       calls: [redis]
       cpu: 250m
       disk: 5Gi # enough for fifty concurrent uploads
@@ -26,7 +27,10 @@ config:
     worker:
       build: { target: worker }
       singleton: true # two workers would send every email twice
+      port: 6060 # only for its health check
+      healthcheck: /health
       secrets: all
+      files: { /secrets/apns/apns_auth_key.p8: { secret: APNS_AUTH_KEY } }
       calls: [redis]
       cpu: 200m
       stopSeconds: 60
@@ -82,7 +86,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
-  honeydue:release: "dc84fc8"
+  honeydue:release: "bf1cfa9"
   honeydue:app:
     path: .rehearsal/app
 
@@ -113,8 +117,11 @@ config:
     EMAIL_HOST: smtp.honeydue.test
     EMAIL_HOST_USER: noreply@honeydue.test
     APNS_KEY_ID: REHEARSAL1
+    APNS_AUTH_KEY_ID: REHEARSAL1
+    APNS_AUTH_KEY_PATH: /secrets/apns/apns_auth_key.p8
     APNS_TEAM_ID: REHEARSAL2
     APNS_TOPIC: test.honeydue.rehearsal
+    APPLE_CLIENT_ID: test.honeydue.rehearsal
     B2_BUCKET_NAME: honeydue-rehearsal
     B2_ENDPOINT: s3.honeydue.test
 
