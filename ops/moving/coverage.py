@@ -20,12 +20,12 @@ from honeydue.config.models import middlewares, services
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.variables import OF_REDIS
-from ops.moving import routes, workloads
+from ops.moving import calls, routes, workloads
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.json_cluster import JsonObject, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
-from ops.moving.take_over import rbac_rules, texts_of, users_of
+from ops.moving.take_over import admits_only_cloudflare, rbac_rules, users_of
 from ops.moving.values import holds_a_secret
 from ops.moving.workloads import Workload, expand
 from ops.setup.plaintext import KNOWN_AS_PLAIN
@@ -330,17 +330,22 @@ class CoverageReport:
 
         `workload` runs in the old cluster, and `declared` is the service config imported from it.
         """
-        for name, text in texts_of(workload):
+        forbidden = calls.forbidden(self._old, workload)
+        for callee in forbidden:
+            if callee not in declared.calls:
+                yield f"its call of {callee}: the old network policies forbid it"
+        for name, text in calls.texts_of(workload):
             for service in self._old.services_in(text, name):
                 is_redis = self._old.behind(service) is self._old.redis_workload
-                if (
-                    services.REDIS if is_redis else self._old.service_behind(service)
-                ) not in declared.calls:
+                callee = services.REDIS if is_redis else self._old.service_behind(service)
+                if callee in forbidden:
+                    continue
+                if callee not in declared.calls:
                     yield f"access to the Service {service}, used in {name or 'its command'}"
-                elif not is_redis and self._old.ports_in(text, name, service) != {
-                    self._services[self._old.service_behind(service)].port
-                }:
-                    yield f"the port of the Service {service}, used in {name or 'its command'}"
+                elif not is_redis:
+                    ports = {self._services[callee].port, *self._services[callee].expose}
+                    if not self._old.ports_in(text, name, service) <= ports:
+                        yield f"the port of the Service {service}, used in {name or 'its command'}"
             if re.search(
                 r"\w\.svc\b", self._old.translated(text, name)
             ) and not self._old.services_in(text, name):
@@ -417,6 +422,9 @@ class CoverageReport:
                 why = ""
                 if any(holds_a_secret(*pair) for pair in spec.items()):
                     why = ": it would store a secret in plaintext"
+                elif any(admits_only_cloudflare(*pair) for pair in spec.items()):
+                    why = ": the firewall does its job, and admits only Cloudflare"
+                    self._used.add(("Middleware", name_of(item)))
                 yield f"the middleware {short} of {title}{why}"
                 continue
             new.remove(spec)
@@ -457,11 +465,13 @@ class CoverageReport:
         if spec["type"] != "ClusterIP":
             yield f"the type {spec['type']}: only HTTP can be exposed externally"
         for port in spec.get("ports") or ():
-            if (
-                self._old.target_port(name, port["port"]) != declared.port
-                or port["protocol"] != "TCP"
-            ):
-                yield f"the port {port['port']}: a service has only one port"
+            target = self._old.target_port(name, port["port"])
+            if port["protocol"] != "TCP":
+                yield f"the port {port['port']}: only TCP is supported"
+            elif target in declared.expose:
+                yield f"any limit on its port {target}: it is in expose, so every caller reaches it"
+            elif target != declared.port:
+                yield f"the port {port['port']}: add it to the service's expose setting"
 
     def _network_policy(self, policy: JsonObject) -> Iterator[str]:
         """Yield the external egress rules of an old NetworkPolicy that the new cluster lacks.

@@ -11,23 +11,25 @@ import math
 import re
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import ip_network
 from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
+from honeydue.cloudflare import fetch_ranges
 from honeydue.config import stacks
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models import preset, variables
 from honeydue.config.models.preset import SECRETS
 from honeydue.config.models.services import ALL, INHERITED_FIELDS, REDIS, Build, ServiceConfig
-from honeydue.config.models.validators import VARIABLE
+from honeydue.config.models.validators import NOT_PUBLIC, VARIABLE
 from honeydue.config.models.variables import OF_REDIS, PUBLIC
+from ops.moving import calls
 from ops.moving.application import OldApplication, http_probes
 from ops.moving.egress import named_ports
 from ops.moving.images import ImageSources
 from ops.moving.json_cluster import JsonObject, dig, name_of
-from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
 from ops.moving.values import SecretNames, ServiceValues, holds_a_secret
 from ops.moving.workloads import Workload, data_of, repository_of
@@ -53,9 +55,6 @@ _OF_THE_TEMPLATE: Final = (
 """Service settings that keep their value in the stack file, unless the old cluster sets them."""
 _DEFAULTS: Final = {field.alias: field.default for field in ServiceConfig.model_fields.values()}
 _INHERITED: Final = [to_camel(name) for name in INHERITED_FIELDS]
-# Validated even if inherited: the old cluster is on a different network, and its admin panel did
-# not read this URL at runtime.
-_STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
 
 class TakeOver:
@@ -133,20 +132,17 @@ class TakeOver:
         """Return hashes of the variables and secrets imported from the old cluster.
 
         The hashes are saved as `honeydue:inherited`. Config validation skips matching values,
-        because the application already ran with them. Those in `_STILL_CHECKED` get no hash.
+        because the application already ran with them.
 
         Validation also expects certain variables and secrets of the honeyDue application. Those
         that the old main workload did not set are recorded as absent, so that they are not
         required. This is done only if all of that workload's configuration could be read.
         """
-        pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
+        absent: set[str] = set()
         if self._old.primary.is_fully_read:
             absent = KNOWN_AS_PLAIN - set(self.environment)
             absent |= {secret.name for secret in SECRETS} - set(self.secrets)
-            pairs += [(name, None) for name in sorted(absent)]
-        return " ".join(
-            variables.fingerprint(*pair) for pair in pairs if pair[0] not in _STILL_CHECKED
-        )
+        return preset.exemptions(self.environment | self.secrets, absent)
 
     # Services
 
@@ -174,6 +170,7 @@ class TakeOver:
             "replicas": spec.get("replicas", 1),
             "primary": service == self._primary,
             "port": self._old.port_of(workload),
+            "expose": self._other_ports(workload),
             "hosts": self._hosts(service),
             "middlewares": self._middlewares_of(service),
             "calls": self._calls(service, workload),
@@ -228,14 +225,15 @@ class TakeOver:
         needed = [name for name in self._workloads if self._rules[name]]
         for name in needed:  # The list grows during the loop.
             remaining = self._workloads.keys() - set(needed)
-            needed += self._referenced_by(self._workloads[name]) & remaining
+            needed += calls.referenced_by(self._old, self._workloads[name]) & remaining
         is_own = repository_of(workload.image).startswith(
             self._old.prefix or repository_of(self._old.primary.image)
         )
+        texts = [text for _, text in calls.texts_of(workload)]
         has_data = (
             values.has_all
-            or self._uses_redis(workload)
-            or any(re.match(r"(postgres|mysql|amqp)\w*://", text) for _, text in texts_of(workload))
+            or calls.uses_redis(self._old, workload)
+            or any(re.match(r"(postgres|mysql|amqp)\w*://", text) for text in texts)
         )
         return (
             workload.kind != "Job"
@@ -354,55 +352,37 @@ class TakeOver:
 
         Addresses hard-coded in the image cannot be detected. So assume that it also calls the main
         service and every internal service other than a worker, where the old cluster's
-        NetworkPolicies allowed that.
+        NetworkPolicies allowed that. A call that they forbid is left out.
         """
-        named = self._referenced_by(workload)
-        calls = [
+        old, named = self._old, calls.referenced_by(self._old, workload)
+
+        def is_assumed(name: str, other: Workload) -> bool:
+            is_internal = other is old.primary or not self._rules[name]
+            if name == service or self._is_a_worker(name) or not is_internal:
+                return False
+            return calls.is_admitted(old, workload, other)
+
+        callees = [
             name
             for name, other in self._workloads.items()
-            if name in named or not self._is_a_worker(name)
-            if other.services and self._old.port_of(other) and (name != service or name in named)
-            if name in named
-            or (
-                (other is self._old.primary or not self._rules[name])
-                and self._may_reach(workload, other)
-            )
+            if other.services and old.port_of(other) and (name in named or is_assumed(name, other))
+            if not calls.is_forbidden(old, workload, other)
         ]
-        if self._uses_redis(workload):
-            calls.append(REDIS)
-        return calls
+        if calls.uses_redis(old, workload) and REDIS not in calls.forbidden(old, workload):
+            callees.append(REDIS)
+        return callees
 
-    def _referenced_by(self, workload: Workload) -> set[str]:
-        referenced = (
-            s for name, text in texts_of(workload) for s in self._old.services_in(text, name)
-        )
-        return {self._old.service_behind(service) for service in referenced}
-
-    def _uses_redis(self, workload: Workload) -> bool:
-        def references_redis(user: Workload) -> bool:
-            return any(self._old.uses_redis(text, name) for name, text in texts_of(user))
-
-        is_compiled_in = self._old.redis and not references_redis(self._old.primary)
-        is_own = workload is self._old.primary or self._old.stage_of(workload)
-        return references_redis(workload) or bool(is_compiled_in and is_own)
-
-    def _may_reach(self, caller: Workload, server: Workload) -> bool:
-        policies = [
-            policy["spec"]
-            for policy in self._old.objects["NetworkPolicy"].values()
-            if "Ingress" in policy["spec"]["policyTypes"]
-            and selects(policy["spec"].get("podSelector") or {}, server.labels)
-        ]
-        peers = [
-            peer
-            for p in policies
-            for rule in p.get("ingress") or ()
-            for peer in rule.get("from") or [{}]
-        ]
-        return not policies or any(
-            not peer or ("podSelector" in peer and selects(peer["podSelector"], caller.labels))
-            for peer in peers
-        )
+    def _other_ports(self, workload: Workload) -> list[int]:
+        """Return the container's TCP ports behind the workload's Services, except its main port."""
+        if not (main := self._old.port_of(workload)):
+            return []
+        ports = {
+            self._old.target_port(name_of(service), port["port"])
+            for service in workload.services
+            for port in service["spec"].get("ports") or ()
+            if port.get("protocol", "TCP") == "TCP"
+        }
+        return sorted(port for port in ports if port and port not in (main, 80))
 
     # Hosts and middlewares
 
@@ -475,7 +455,7 @@ class TakeOver:
                     if users := users_of(self._old, middleware):
                         name = self._secrets.add(f"{name_of(middleware).upper()}_USERS", users)
                         yield {kind: {**options, "secret": name}}
-                elif not holds_a_secret(kind, options):
+                elif not (holds_a_secret(kind, options) or admits_only_cloudflare(kind, options)):
                     yield {kind: self._old.for_traefik(options)}
 
 
@@ -490,11 +470,25 @@ def _is_above(upper: IngressRule, lower: IngressRule) -> bool:
     )
 
 
-def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
-    """Yield the name and text of each variable, file and argument that may contain an address."""
-    yield from ((name, value.text) for name, value in workload.variables.items())
-    yield from ((value.key, value.text) for value in workload.files.values())
-    yield from (("", word) for word in workload.command)
+def admits_only_cloudflare(kind: str, options: Mapping[str, Any]) -> bool:
+    """Return whether a middleware is an allow list of Cloudflare's own addresses.
+
+    The new cluster would apply it to the visitor's address, and refuse everybody. Private ranges
+    beside them do not count, because no visitor comes from there.
+    """
+    if kind not in ("ipAllowList", "ipWhiteList") or options.get("ipStrategy"):
+        return False
+    try:
+        ranges = [ip_network(text, strict=False) for text in options.get("sourceRange") or ()]
+    except ValueError:
+        return False
+    public = [network for network in ranges if not _is_within(network, NOT_PUBLIC)]
+    cloudflares = list(map(ip_network, fetch_ranges.PINNED))
+    return bool(public) and all(_is_within(network, cloudflares) for network in public)
+
+
+def _is_within(network: Any, others: Sequence[Any]) -> bool:
+    return any(network.version == other.version and network.subnet_of(other) for other in others)
 
 
 def users_of(old: OldApplication, middleware: JsonObject) -> str:

@@ -43,7 +43,7 @@ class Programs:
     ) -> None:
         self._database = database
         self._folder, self._datacenter, self._redis = folder, datacenter, redis
-        self._listeners = [Listener(Response("ok\n")).start()]  # the worker's health port
+        self._listeners: list[Listener] = []
         self._proxy: Callable[[Kubelets, str], str] = cache(self._new_proxy)
         for name in PORTS:
             datacenter.programs[f"honeydue-{name}"] = partial(self._service, name)
@@ -73,7 +73,8 @@ class Programs:
         if container.arguments:  # a migration, or a scheduled job
             return Program([*logged, "echo", "ran", *container.arguments], variables)
         if name == "worker":
-            health = {PORTS[name]: ("127.0.0.1", self._listeners[0].port)}
+            variables["HEALTH_ADDRESS"] = f"127.0.0.1:{port}"
+            health = {PORTS[name]: ("127.0.0.1", port)}
             return Program([*logged, str(BINARIES[name].path)], variables, health)
         command = (
             [str(BINARIES[name].path)]

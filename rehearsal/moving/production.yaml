@@ -56,7 +56,7 @@ data:
   APNS_TEAM_ID: REHEARSAL2
   APNS_TOPIC: test.honeydue.rehearsal
   APNS_AUTH_KEY_PATH: /secrets/apns/apns_auth_key.p8
-  FCM_PROJECT_ID: ""
+  B2_REGION: ""
   B2_BUCKET_NAME: honeydue-rehearsal
   B2_ENDPOINT: s3.honeydue.test
   TASK_REMINDER_HOUR: "16"
@@ -133,7 +133,7 @@ spec:
           image: fluent/fluent-bit:3.2
           env: [{ name: SECRET_KEY, value: the-key-of-the-sidecar }]
         - name: main
-          image: gitea.honeydue.test/admin/honeydue-worker:dc84fc8
+          image: gitea.honeydue.test/admin/honeydue-worker:bf1cfa9
           livenessProbe: { httpGet: { path: /health, port: 6060 } }
           securityContext: { readOnlyRootFilesystem: true, runAsUser: 1000 }
           envFrom: [{ configMapRef: { name: honeydue-config } }]
@@ -156,8 +156,9 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: admin
-          image: gitea.honeydue.test/admin/honeydue-admin:dc84fc8
+          image: gitea.honeydue.test/admin/honeydue-admin:bf1cfa9
           env: [{ name: NEXT_PUBLIC_API_URL, value: "https://api.honeydue.test" }]
+          envFrom: [{ configMapRef: { name: honeydue-config } }]
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -253,6 +254,7 @@ spec:
   jobTemplate:
     spec:
       template:
+        metadata: { labels: { app.kubernetes.io/name: cleanup } }
         spec:
           restartPolicy: Never
           containers:
@@ -279,6 +281,18 @@ spec:
           envFrom: [{ secretRef: { name: honeydue-secrets } }]
           volumeMounts: [{ name: data, mountPath: /data }]
       volumes: [{ name: data, persistentVolumeClaim: { claimName: redis-data } }]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: redis, namespace: honeydue }
+spec:
+  podSelector: { matchLabels: { app.kubernetes.io/name: redis } }
+  ingress:
+    - ports: [{ port: 6379 }]
+      from:
+        - podSelector:
+            matchExpressions:
+              - { key: app.kubernetes.io/name, operator: In, values: [api, worker, web, cleanup] }
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -310,6 +324,12 @@ apiVersion: traefik.io/v1alpha1
 kind: Middleware
 metadata: { name: login-limit, namespace: honeydue }
 spec: { rateLimit: { average: 5, period: 1m, burst: 20 } }
+---
+apiVersion: traefik.io/v1alpha1
+kind: Middleware
+metadata: { name: cloudflare-only, namespace: honeydue }
+# The fake Cloudflare connects from a loopback address.
+spec: { ipAllowList: { sourceRange: [173.245.48.0/20, 104.16.0.0/13, "2606:4700::/32", 127.0.0.0/8] } }
 ---
 apiVersion: traefik.io/v1alpha1
 kind: Middleware
@@ -355,7 +375,7 @@ metadata:
   name: admin
   namespace: honeydue
   annotations:
-    traefik.ingress.kubernetes.io/router.middlewares: honeydue-every-host@kubernetescrd,honeydue-admin-auth@kubernetescrd
+    traefik.ingress.kubernetes.io/router.middlewares: honeydue-cloudflare-only@kubernetescrd,honeydue-every-host@kubernetescrd,honeydue-admin-auth@kubernetescrd
 spec:
   rules:
     - host: admin.honeydue.test

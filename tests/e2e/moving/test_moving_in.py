@@ -94,11 +94,16 @@ def test_the_new_pods_get_the_configuration_of_the_old_ones(operator: Operator) 
     assert services["api"]["smokeTest"] == ["/api/database"]
     assert services["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert operator.settings()["honeydue:database"]["directHost"] == "direct.honeydue.test"
+    assert "redis" not in services["admin"].get("calls", ())
+    assert "ipAllowList" not in str(services)
     warned = set(re.findall(r"warning: honeydue:(\S+)", output))
     assert warned == {"environment.DB_SSLMODE"}, "only the old cluster's own weakness"
     assert (operator.home / "old/sent").read_text().count("ran migrate up") == 2
-    assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
+    left_out = re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])
+    assert list(dict.fromkeys(left_out))[:5] == [
+        "Deployment admin",
         "Deployment worker",
+        "Ingress admin",
         "PersistentVolumeClaim redis-data",
         "Schedule volumes",
     ]

@@ -20,7 +20,7 @@ from ops.moving import behaviour, command, routes
 from ops.moving.behaviour import Reply
 from ops.moving.egress import named_ports
 from ops.moving.redis import RedisCopy, RedisServer
-from ops.moving.values import is_harmless
+from ops.setup.plaintext import is_harmless
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find

@@ -140,11 +140,10 @@ def test_everything_without_a_counterpart_is_reported(result: Result) -> None:
         "IngressRoute shop: the route shop.other.org/",
         "Job delete-test-orders: was skipped: it is a one-off Job, not a migration",
         "Job undo-last: was skipped: it is a one-off Job, not a migration",
-        "Deployment shop: the port of the Service login, used in ADMIN_URL",
         "Deployment shop: the in-cluster address in SEARCH",
         "Middleware token: has no counterpart",
         "Schedule nightly: has no counterpart",
-        "Service login: the port 4434: a service has only one port",
+        "Service login: any limit on its port 4434: it is in expose, so every caller reaches it",
         "Service postgres: has no counterpart",
         "StatefulSet postgres: was skipped: this kind of workload is not supported",
     }

@@ -45,7 +45,7 @@ _PLURALS: Final = {
     },
     "/apis/apps/v1": {"Deployment": "deployments"},
     "/apis/batch/v1": {"Job": "jobs"},
-    "/apis/networking.k8s.io/v1": {"Ingress": "ingresses"},
+    "/apis/networking.k8s.io/v1": {"Ingress": "ingresses", "NetworkPolicy": "networkpolicies"},
     "/apis/traefik.io/v1alpha1": {"Middleware": "middlewares", "IngressRoute": "ingressroutes"},
 }
 _POD_DEFAULTS: Final[Object] = {
