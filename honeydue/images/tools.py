@@ -10,6 +10,7 @@ import re
 import sys
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
+from itertools import takewhile
 from typing import Final
 
 from honeydue.clients.kubernetes.log_lines import sanitize
@@ -23,7 +24,7 @@ WIDTH: Final = 300
 """The longest line that is printed. Pulumi's command provider hangs at one of over 64 KB."""
 
 
-class Failure(IntEnum):
+class BuildFailure(IntEnum):
     """Why a build has failed. It is the script's exit code, from which `ops` records the cause."""
 
     TOOL = 1
@@ -43,7 +44,7 @@ class BuildError(OpsError):
         output: str = "",
         *,
         tool: str = "",
-        failure: Failure = Failure.TOOL,
+        failure: BuildFailure = BuildFailure.TOOL,
     ) -> None:
         lines = [line for line in output.splitlines() if line.strip()][-LINES:]
         super().__init__("\n  ".join([cause, *(f"| {shortened(line)}" for line in lines)]), fix)
@@ -84,7 +85,7 @@ def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
 
 
 def tool_error(command: Sequence[str], output: str) -> BuildError:
-    what = " ".join(command[:3])
+    what = " ".join(takewhile(lambda word: not word.startswith("-"), command[:3]))
     return BuildError(f"{what} failed", "see the output above", output, tool=command[0])
 
 

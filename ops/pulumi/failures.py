@@ -14,7 +14,7 @@ from honeydue import suggest
 from honeydue.clients.pulumi.state import ROOT, describe
 from honeydue.config.stacks import short_name
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.images.tools import ERROR, Failure
+from honeydue.images.tools import ERROR, BuildFailure
 from honeydue.local.tools import install
 from ops.pulumi import passphrase
 
@@ -72,8 +72,8 @@ class FailedBuildError(UpdateError):
     def __init__(self, message: str) -> None:
         super().__init__([("", message.rpartition(f"\n{ERROR}")[2])])
         status = re.match(r"exit status (\d+)", message)
-        code = int(status[1]) if status else Failure.TOOL
-        self.failure = Failure(code) if code in list(Failure) else Failure.TOOL
+        code = int(status[1]) if status else BuildFailure.TOOL
+        self.failure = BuildFailure(code) if code in list(BuildFailure) else BuildFailure.TOOL
 
 
 def update_error(errors: list[tuple[str, str]]) -> UpdateError:

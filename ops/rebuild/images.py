@@ -143,7 +143,8 @@ def build_missing(settings: Settings, known: Digests, project: Path) -> Digests:
             with variables(**credentials(settings, builds)), chdir(project):
                 result = build.main(wanted)
         except BuildError as error:
-            raise OpsError(f"no server was changed: {error.what}", error.fix) from None
+            what = f"an image build failed, so no server was changed: {error.what}"
+            raise OpsError(what, error.fix) from None
         for warning in result.get("warnings", ()):
             say(f"warning: {warning}", "yellow")
         images = result["images"]

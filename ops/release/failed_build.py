@@ -7,17 +7,17 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from honeydue.errors import Cause, OpsError
-from honeydue.images.tools import Failure
+from honeydue.images.tools import BuildFailure
 from honeydue.release.history import recording, store
 from honeydue.release.history.revision import Phase, timestamp
 from ops.pulumi.failures import FailedBuildError
 from ops.pulumi.stack import Stack
 
-_RECORDS: Final[dict[Failure, tuple[Phase, Cause]]] = {
-    Failure.TOOL: ("build", "unknown"),
-    Failure.STEP: ("build", "release"),
-    Failure.SCANNER: ("scan", "platform"),
-    Failure.VULNERABILITY: ("scan", "release"),
+_RECORDS: Final[dict[BuildFailure, tuple[Phase, Cause]]] = {
+    BuildFailure.TOOL: ("build", "unknown"),
+    BuildFailure.STEP: ("build", "release"),
+    BuildFailure.SCANNER: ("scan", "platform"),
+    BuildFailure.VULNERABILITY: ("scan", "release"),
 }
 
 
@@ -29,7 +29,6 @@ def recording_a_failed_build(stack: Stack, number: int) -> Iterator[None]:
     except FailedBuildError as error:
         with suppress(OpsError):  # The revision then stays `pending`.
             _record(stack, number, error)
-        error.what += "\n  No service has changed."
         raise
 
 

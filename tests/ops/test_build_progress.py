@@ -12,7 +12,7 @@ import pytest
 from pulumi.automation.events import DiagnosticEvent, EngineEvent
 
 from honeydue.images import build
-from honeydue.images.tools import Failure
+from honeydue.images.tools import BuildFailure
 from ops.release.apply import progress_in
 from rehearsal.home import REPOSITORY
 from tests.support.fake_production import FakeProduction
@@ -47,13 +47,13 @@ def test_a_build_reports_that_it_waits_for_another(
 @pytest.mark.parametrize(
     ("failure", "options", "record"),
     [
-        (Failure.STEP, "", "phase: build; cause: release"),
-        (Failure.TOOL, "--no-rollback", "phase: build; cause: unknown"),
-        (Failure.SCANNER, "", "phase: scan; cause: platform"),
+        (BuildFailure.STEP, "", "phase: build; cause: release"),
+        (BuildFailure.TOOL, "--no-rollback", "phase: build; cause: unknown"),
+        (BuildFailure.SCANNER, "", "phase: scan; cause: platform"),
     ],
 )
 def test_a_failed_build_is_recorded_as_one(
-    prod: FakeProduction, failure: Failure, options: str, record: str
+    prod: FakeProduction, failure: BuildFailure, options: str, record: str
 ) -> None:
     program = FakeProgram(prod)
     output = "build: api: pushing the image\nerror: it fails\n  | error: x\n  fix: commit a fix\n"

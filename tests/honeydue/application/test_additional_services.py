@@ -59,8 +59,9 @@ def test_a_build_secret_goes_to_its_build_and_a_new_value_builds_nothing() -> No
     build = new.named("release-web")
     assert build.inputs["environment"]["BUILD_SECRET_NPM_TOKEN"] == "npm-canary-2"
     assert "environment" in build.secrets
-    assert '"secrets": ["NPM_TOKEN"]' in build.inputs["create"]
-    assert "npm-canary" not in build.inputs["create"] + str(new.named("release").inputs)
+    request = build.inputs["environment"]["BUILD_REQUEST"]
+    assert '"secrets": ["NPM_TOKEN"]' in request
+    assert "npm-canary" not in build.inputs["create"] + request + str(new.named("release").inputs)
     assert build.inputs["triggers"] == old.named("release-web").inputs["triggers"]
     assert new.named("configuration-secrets-web").inputs["data"].keys() == {"B2_KEY_ID"}
 
