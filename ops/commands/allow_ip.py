@@ -11,7 +11,7 @@ from honeydue import suggest
 from honeydue.errors import OpsError
 from ops.options import StackOption, Yes
 from ops.runner import Commands
-from ops.terminal import confirmed
+from ops.terminal import confirmed, say
 from ops.vendors import firewall
 
 Address = Annotated[
@@ -24,12 +24,13 @@ app = Commands(preflight=None, needs_cluster=False)
 
 @app.add
 def allow_ip(stack: StackOption, address: Address = "", *, yes: Yes = False) -> bool:
-    """Allow an IP address to reach the Kubernetes API server, and add it to the config file."""
+    """Allow an IP address to reach the Kubernetes API server, and to bypass Cloudflare Access."""
     try:
         address = str(IPv4Address(address or firewall.own_address()))
     except ValueError:
         raise OpsError(f"{address} is not an IPv4 address", suggest.ops("allow-ip")) from None
-    if not confirmed(f"Allow {address} to reach the API server of {stack.name}?", yes=yes):
+    say(f"This will allow {address} to {firewall.describe_access(stack)}.")
+    if not confirmed("Allow it?", yes=yes):
         return False
     firewall.allow(stack, address)
     return True
