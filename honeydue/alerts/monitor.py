@@ -221,7 +221,8 @@ class Monitor:
 
     def _killed_pods(self, now: datetime) -> Iterable[Problem]:
         pods = self._list(f"/api/v1/{_APPLICATION}/pods") | self._list(_TRAEFIK_PODS)
-        return health.resource_warnings(pods.values(), now)
+        yield from health.resource_warnings(pods.values(), now)
+        yield from health.crash_warnings(pods.values(), now)
 
     def _jobs(self, now: datetime) -> Iterator[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()

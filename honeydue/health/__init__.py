@@ -11,6 +11,7 @@ from honeydue.health.jobs import job_problem, runs_of
 from honeydue.health.nodes import Death, dead_nodes, node_warnings
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
 from honeydue.health.pods import (
+    crash_warnings,
     describe_restarts,
     exit_count,
     is_unavailable,
@@ -34,6 +35,7 @@ __all__ = [
     "Json",
     "Problem",
     "blocked_by_cloudflare",
+    "crash_warnings",
     "created",
     "dead_nodes",
     "describe_restarts",

@@ -19,6 +19,8 @@ DECLARED: Final = "honeydue.com/declared"
 
 A refresh copies a manual change of those fields into Pulumi's state, but does not change this.
 """
+_NO_CRASH: Final = (0, 143, 255)
+"""The exit codes after a normal end, a SIGTERM, and a reboot of the node."""
 
 
 def without_ended(pods: Iterable[Json]) -> list[Json]:
@@ -95,6 +97,29 @@ def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
             fix = _how_to_make_room(name, limits)
             problems[name] = Problem(name, f"a pod {symptom} in the last day", cause, fix)
     return list(problems.values())
+
+
+def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
+    """Warn once of each Deployment with a container that ran for a while, and then crashed."""
+    problems = {}
+    for pod in pods:
+        owners = [owner["kind"] for owner in pod["metadata"].get("ownerReferences") or ()]
+        exits = map(_last_exit, _containers(pod) if "ReplicaSet" in owners else ())
+        for last in (last for last in exits if _is_a_recent_crash(last, now)):
+            name = service_of(pod)
+            cause = f"it exited with code {last['exitCode']}. Exits of this pod: {exit_count(pod)}"
+            fix = f"to see its last log lines: {suggest.ops(f'logs {name} --previous')}"
+            problems[name] = Problem(name, "a pod crashed in the last day", cause, fix)
+    return list(problems.values())
+
+
+def _is_a_recent_crash(last: Json, now: datetime) -> bool:
+    """A kill for lack of memory has its own warning."""
+    is_a_crash = last.get("reason") != "OOMKilled" and last.get("exitCode") not in _NO_CRASH
+    if not (is_a_crash and last.get("startedAt") and last.get("finishedAt")):
+        return False
+    started, finished = map(datetime.fromisoformat, (last["startedAt"], last["finishedAt"]))
+    return finished - started > timedelta(minutes=10) and now - finished < timedelta(days=1)
 
 
 def _how_to_make_room(name: str, limits: str) -> str:

@@ -19,7 +19,9 @@ MAX_LAG_BYTES: Final = 16 * 2**20
 
 
 def read_redis_info(text: str) -> dict[str, str]:
-    """Parse the response to Redis's `INFO`."""
+    """Parse the response to Redis's `INFO`. Return {} if it ends before the last section."""
+    if not re.search(r"(?m)^# Keyspace\r?$", text):
+        return {}
     return dict(re.findall(r"(?m)^(\w+):(.*?)\r?$", text))
 
 

@@ -323,7 +323,8 @@ def _killed_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         for pod in snapshot.objects.pods
         if in_app_namespace(pod) or label(pod) == TRAEFIK
     ]
-    return map(Finding.of, health.resource_warnings(pods, datetime.now(UTC)))
+    now = datetime.now(UTC)
+    return map(Finding.of, health.resource_warnings(pods, now) + health.crash_warnings(pods, now))
 
 
 def _stopped_services(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:

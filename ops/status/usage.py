@@ -72,8 +72,8 @@ def redis(cluster: Cluster, objects: Objects) -> Iterator[Finding]:
     command = ("exec", "-n", NAMESPACE, name, "--", "timeout", "5", "redis-cli", "INFO")
     done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
     info = health.read_redis_info(done.stdout.decode(errors="replace"))
-    if not info:
-        cause = "it did not respond to INFO"
+    if done.returncode or not info:
+        cause = "it did not respond to INFO completely"
         yield Finding("Redis", "not checked", "", cause, suggest.ops("logs redis"), unknown=True)
         return
     for problem in health.redis_problems(info, info):

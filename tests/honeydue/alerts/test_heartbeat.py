@@ -402,6 +402,7 @@ def test_redis(used: int, policy: str, rejections: int, symptoms: list[str]) -> 
     info = health.read_redis_info(
         f"maxmemory:100\r\nused_memory:{used}\r\nmem_not_counted_for_evict:0\r\n"
         f"maxmemory_policy:{policy}\r\naof_last_write_status:ok\r\nerrorstat_OOM:count={rejections}"
+        "\r\n# Keyspace\r\n"
     )
     found = health.redis_problems(info, {"errorstat_OOM": "count=1"})
     assert [problem.symptom for problem in found] == symptoms

@@ -75,3 +75,29 @@ def test_only_a_service_is_advised_to_raise_its_own_memory(name: str) -> None:
     pod = restarted(1, "OOMKilled") | {"metadata": {"labels": {"app.kubernetes.io/name": name}}}
     (problem,) = health.resource_warnings([pod], START)
     assert ("`memory`" in problem.fix) == (name == "api")
+
+
+@pytest.mark.parametrize(
+    ("change", "owner", "is_reported"),
+    [
+        ({}, "ReplicaSet", True),
+        ({}, "Job", False),
+        ({"startedAt": "2026-12-01T02:50:00Z"}, "ReplicaSet", False),
+        (
+            {"startedAt": "2026-11-29T00:00:00Z", "finishedAt": "2026-11-30T02:59:00Z"},
+            "ReplicaSet",
+            False,
+        ),
+        ({"reason": "OOMKilled"}, "ReplicaSet", False),
+        *(({"exitCode": code}, "ReplicaSet", False) for code in (0, 143, 255)),
+    ],
+)
+def test_a_service_that_runs_out_of_heap_every_hour_is_a_warning(
+    change: dict[str, Any], owner: str, is_reported: bool
+) -> None:
+    about = {"labels": {"app.kubernetes.io/name": "admin"}, "ownerReferences": [{"kind": owner}]}
+    pod = restarted(1) | {"metadata": about}
+    last = pod["status"]["containerStatuses"][0]["lastState"]["terminated"]
+    last |= {"exitCode": 134, "startedAt": "2026-12-01T02:00:00Z"} | change
+    fixes = [problem.fix.partition(": ")[2] for problem in health.crash_warnings([pod], START)]
+    assert fixes == ["ops logs admin --previous"] * is_reported

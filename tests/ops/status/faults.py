@@ -215,12 +215,12 @@ def requests(status: int, seconds: float = 0.1, clients: int = 9) -> Fault:
     return lambda prod: log_requests(prod, 155, status=status, seconds=seconds, clients=clients)
 
 
-def kills(name: str, count: int, reason: str = "OOMKilled") -> Fault:
+def kills(name: str, count: int, reason: str = "OOMKilled", lived: int = 10) -> Fault:
     def kill(prod: FakeProduction) -> None:
         last = {
             "reason": reason,
             "exitCode": 1,
-            "startedAt": ago(seconds=70),
+            "startedAt": ago(seconds=60 + lived),
             "finishedAt": ago(seconds=60),
         }
         container = {"ready": True, "restartCount": count, "lastState": {"terminated": last}}
@@ -359,7 +359,16 @@ def redis_info(**changes: object) -> Fault:
         "master_repl_offset": 7,
     }
     info = "".join(f"{name}:{value}\r\n" for name, value in (healthy | changes).items())
-    return lambda prod: (prod.folder / REDIS_INFO).write_text(info)
+    return lambda prod: (prod.folder / REDIS_INFO).write_text(f"{info}# Keyspace\r\n")
+
+
+def truncated_info(prod: FakeProduction) -> None:
+    file = prod.folder / REDIS_INFO
+    file.write_text(file.read_text().partition("slave0")[0])
+
+
+def failing_kubectl(prod: FakeProduction) -> None:
+    prod.install_tool("kubectl", f"cat '{prod.folder / REDIS_INFO}'; exit 1")
 
 
 def unresponsive_redis(prod: FakeProduction) -> None:

@@ -121,7 +121,7 @@ def test_a_full_redis_is_an_outage_and_a_missing_copy_is_a_warning(
     info = (
         f"maxmemory:{100 * 2**20}\r\nused_memory:{used * 2**20}\r\nmem_not_counted_for_evict:0\r\n"
         "maxmemory_policy:noeviction\r\naof_last_write_status:ok\r\n"
-        f"slave0:{replica}\r\nmaster_repl_offset:7\r\n"
+        f"slave0:{replica}\r\nmaster_repl_offset:7\r\n# Keyspace\r\n"
     )
     prod.install_tool("kubectl", f"echo '{info}'")
     cluster = running("redis")
