@@ -73,13 +73,16 @@ class Outages:
     def __init__(self, report: Report) -> None:
         self.seconds = 0.0
         self._report = report
+        self._line = ""
+        """What is reported during the current outage. Each has its own, so none is a repeat."""
         self._counted_until = float("-inf")
         self._lock = threading.Lock()
 
     def wait(self, since: float, error: UnreachableError) -> None:
         """Pause before retrying a request that was sent at `since`. Raises LostConnectionError."""
         if self.seconds < OUTAGE_SECONDS:
-            self._report(f"the cluster is unreachable. Waiting for up to {OUTAGE_SECONDS} s in all")
+            self._line = self._line or self._announcement()
+            self._report(self._line)
             time.sleep(_RETRY_SECONDS)
         with self._lock:
             now = time.monotonic()
@@ -90,6 +93,16 @@ class Outages:
                 f"the cluster was unreachable for {OUTAGE_SECONDS} s, which says nothing about "
                 f"the release\n  {error.what}"
             )
+
+    def end(self) -> None:
+        """Note that the cluster has responded."""
+        self._line = ""
+
+    def _announcement(self) -> str:
+        if not self.seconds:
+            return f"the cluster is unreachable. Waiting for up to {OUTAGE_SECONDS} s in all"
+        left = OUTAGE_SECONDS - self.seconds
+        return f"the cluster is unreachable again. Waiting for up to {left:.0f} s more"
 
 
 class Failover(httpx2.BaseTransport):
@@ -111,11 +124,15 @@ class Failover(httpx2.BaseTransport):
         while True:
             sent = time.monotonic()
             try:
-                return self._try_each_server(request)
+                response = self._try_each_server(request)
             except UnreachableError as error:
                 if not (self.outages and is_for_an_object):
                     raise
                 self.outages.wait(sent, error)
+            else:
+                if self.outages:
+                    self.outages.end()
+                return response
 
     def _try_each_server(self, request: httpx2.Request) -> httpx2.Response:
         problems: dict[str, str] = {}

@@ -65,6 +65,11 @@ def how_to_skip(plan: Plan) -> str:
     return f"\n  If you expect this, give all users the release unverified: {command}"
 
 
+def unless_mostly_errors(anyway: str, own: Collection[Request]) -> str:
+    """Return the line from `how_to_skip`, or "" if most of the new pods' responses are 5xx."""
+    return "" if 2 * sum(request.status >= 500 for request in own) > len(own) else anyway
+
+
 def describe_endpoints(cluster: Cluster, requests: Collection[Request]) -> list[str]:
     """Return lines such as `12 failed: GET /api/tasks/`, most frequent first, without secrets."""
     counts = Counter(

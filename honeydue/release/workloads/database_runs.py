@@ -156,8 +156,9 @@ def _fix_for(log: str) -> str:
             f"backup's locks: {wait_longer}"
         ),
         "server version mismatch": (
-            f"update the PostgreSQL client image: {suggest.make('update')}, then: "
-            f"{suggest.ops('deploy --settings-only')}"
+            "in honeydue/config/versions.py, change the tag of the postgres image to N.0-alpine, "
+            "where N is the server's major version. Then: "
+            f"{suggest.make('update')} && {suggest.ops('deploy --settings-only')}"
         ),
         "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
         "already exists": "choose another name, or use that database if an earlier run restored it",

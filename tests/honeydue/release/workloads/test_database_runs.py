@@ -64,6 +64,14 @@ def test_a_failed_backup_is_an_error_although_it_has_logged_an_id(cluster: FakeA
     assert cluster.names(Job) == {JOB}
 
 
+def test_the_advice_for_a_newer_server_starts_with_the_pin(cluster: FakeApi) -> None:
+    log = "pg_dump: error: aborting because of server version mismatch"
+    cluster.later[1] = lambda: cluster.logs.update({f"{JOB}-pod": log})
+    with pytest.raises(OpsError) as error:
+        back_up(cluster, "Failed")
+    assert error.value.fix.index("honeydue/config/versions.py") < error.value.fix.index("make ")
+
+
 def test_a_backup_that_failed_without_a_pod_is_an_error(cluster: FakeApi) -> None:
     cluster.later[1] = lambda: finish(cluster.stored(Job, JOB), "Failed")
     with pytest.raises(OpsError):
