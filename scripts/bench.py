@@ -65,7 +65,7 @@ PHASES: Final = {
     "backup": "  api: ",
     "canary": "the canary was promoted",
     "rollout": "  smoke test",
-    "observation": "That took",
+    "observation": " runs revision ",
 }
 """The phases of a deploy, each with a part of the line of output that ends it."""
 PAGE: Final = """\

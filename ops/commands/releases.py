@@ -44,7 +44,8 @@ def show(
 
 
 def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:
-    first, *rest = list(map(sanitize, _details(revision))) or ["-"]
+    details = list(map(sanitize, _details(revision)))
+    first, *rest = ["; ".join(details) or "-"] if _is_healthy(revision) else details or ["-"]
     yield (
         str(revision.number),
         revision.time[:16].replace("T", " "),
@@ -57,6 +58,10 @@ def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:
     )
     for detail in rest:
         yield *[""] * (len(_HEAD) - 1), detail
+
+
+def _is_healthy(revision: Revision) -> bool:
+    return revision.has_succeeded and not (revision.failing_services or revision.notes)
 
 
 def _details(revision: Revision) -> Iterator[str]:
@@ -77,6 +82,8 @@ def _details(revision: Revision) -> Iterator[str]:
         yield f"phase: {revision.phase or 'unknown'}; cause: {revision.cause}"
     if revision.went_live:
         yield "partly rolled out"
-    if revision.verification:
+    if revision.observed_seconds == 0:
+        yield "not verified"
+    elif revision.verification and not _is_healthy(revision):
         yield revision.verification
     yield from (note for note in revision.notes if note)

@@ -20,7 +20,7 @@ from ops.cluster.observed import Observed
 from ops.options import AllowDanger, BreakLock, StackOption, Yes
 from ops.pulumi.stack import Stack
 from ops.release import apply
-from ops.release.advice import advising, current_advice, require_consent
+from ops.release.advice import current_advice, require_consent
 from ops.release.apply import Outcome
 from ops.release.preview import losses, show_preview
 from ops.release.restore import finish_rollback, run_restore
@@ -72,7 +72,7 @@ def _restore(
         return apply.decline(dry_run=False)
     observed, clock = observed.read_again(stack), Clock()
     with (
-        advising(stack),
+        apply.concluding_a_failure(stack, observed.history, "repair"),
         apply.once_deployed(stack, lambda: finish_rollback(stack, observed.history)),
     ):
         run_restore(stack, observed, plan, clock)

@@ -74,7 +74,7 @@ def rollback(
     if dry_run or not confirmed(f"{title}?", yes=yes):
         return apply.decline(dry_run=dry_run)
 
-    with apply.locked(stack, f"rollback {operation.revision}", observed) as observed:
+    with apply.locked(stack, "rollback", f"rollback {operation.revision}", observed) as observed:
         clock = Clock()
         with apply.once_deployed(stack, lambda: write_rollback(stack)):
             run_restore(stack, observed, plan, clock)

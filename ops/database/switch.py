@@ -55,7 +55,7 @@ def run_switch(
         if dry_run or not confirmed(f"{title}?", yes=yes):
             return apply.decline(dry_run=dry_run)
 
-        with apply.locked(stack, "database switch", observed):
+        with apply.locked(stack, "switch", "database switch", observed):
             clock = Clock()
             if not is_deployed:
                 downtime.wait_for_earlier_pods(cluster, clock.say_once)
@@ -71,10 +71,9 @@ def run_switch(
                 apply.run_up(draft, request, title, clock, builds=False)
             _write_stack_file(stack)
             switch.delete(cluster)
-            outcome = apply.conclude(stack, observed.history, clock, Outcome.DONE)
             _remind(stack)
             _back_up(stack, plan, clock)
-            return outcome
+            return apply.conclude(stack, observed.history, clock, Outcome.DONE)
 
 
 def _plan(draft: Stack, observed: Observed, wanted: Switch) -> Plan:

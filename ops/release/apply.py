@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from datetime import UTC, datetime
 from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.config import stacks
-from honeydue.diagnostics import traffic
-from honeydue.errors import OpsError, UnreachableError
-from honeydue.health import requests
+from honeydue.errors import FIX, OpsError, UnreachableError
 from honeydue.images.tools import PROGRESS
 from honeydue.release.history.history import History
+from honeydue.release.run import ending
 from honeydue.release.run.inputs import RunRequest
-from honeydue.release.verification import smoke_test
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.cluster.observed import Observed
 from ops.pulumi.failures import BUILDS, StalePlanError, without_marks
@@ -60,7 +58,7 @@ def decline(*, dry_run: bool) -> Outcome:
 
 
 @contextmanager
-def locked(stack: Stack, title: str, seen: Observed) -> Iterator[Observed]:
+def locked(stack: Stack, command: str, title: str, seen: Observed) -> Iterator[Observed]:
     """Hold the cluster lock during the block, so that no other `ops` command can deploy.
 
     `seen` holds the release history and the cluster's drift at the time the plan was shown to the
@@ -76,7 +74,7 @@ def locked(stack: Stack, title: str, seen: Observed) -> Iterator[Observed]:
         if pending and not any(type_.startswith(VENDORS) for type_ in pending.values()):
             # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
-        with advising(stack), _surviving_the_terminal():
+        with concluding_a_failure(stack, observed.history, command), _surviving_the_terminal():
             yield observed
 
 
@@ -162,51 +160,35 @@ def _warning_in(event: EngineEvent) -> str:
 
 
 def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
-    """After a deploy or rollback, print what runs, how long it took, and if users got errors.
-
-    Return `outcome`, or a failure outcome if a service or a public URL is failing.
-    """
-    history = stack.history()
-    line = f"{stacks.title(stack.name)} runs {history.deployed}"
-    if outcome == Outcome.DONE:
-        line += "."
-    elif (phase := before.revisions[-1].phase) in ("build", "scan"):
-        line = f"The {phase} failed, and no service has changed. {line}."
-    elif history.deployed_release == before.deployed_release:
-        line = f"The deploy failed. {line}, the same release as before."
-    else:
-        line = f"The deploy failed. {line}."
-    minutes, seconds = divmod(round(clock.seconds), 60)
-    line += f" That took {minutes} min {seconds} s." if minutes else f" That took {seconds} s."
-    if history.next_number != before.next_number and history.revisions[-1].verification:
-        line += f" {history.revisions[-1].verification}."
-    line += "".join(_failed_requests(stack, history, clock))
-    if failing := _still_failing(stack, before, history):
-        line += f" {failing[0]} is failing. Next: {suggest.ops('status')}"
-        outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
-    say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
+    """Say what production is doing. Return `outcome`, or a worse one if something is failing."""
+    failed = "" if outcome == Outcome.DONE else "deploy"
+    found = _read_ending(stack, before, clock.began, failed)
+    verdict, _, facts = str(found).partition("\n")
+    say(f"\n{verdict}", "yellow" if failed or found.attention else "green")
+    say(facts + FIX + found.fix if found.fix else facts)
+    if found.is_failing:
+        return Outcome.FAILED if failed else Outcome.STILL_FAILING
     return outcome
 
 
-def _failed_requests(stack: Stack, history: History, clock: Clock) -> Iterator[str]:
-    with suppress(OpsError):
-        ended = traffic.read(stack.connect(), clock.seconds).requests
-        logged = [request for request in ended if request.at >= clock.began]
-        for name, own in traffic.by_service(logged, stack.services_of(history)).items():
-            if requests.Counts.of(own).affected:
-                yield f" Since the first change, {name} had {requests.describe(own)}."
+@contextmanager
+def concluding_a_failure(stack: Stack, before: History, command: str) -> Iterator[None]:
+    """Add what production is doing, and the next steps, to an OpsError of this command."""
+    began = datetime.now(UTC)
+    try:
+        with advising(stack):
+            yield
+    except OpsError as error:
+        try:
+            has_begun = stack.changes or stack.history().next_number > before.next_number
+            found = _read_ending(stack, before, began, command) if has_begun else None
+        except OpsError:
+            found = ending.without_a_state(stack.name, command)
+        if not found:
+            raise
+        raise OpsError(f"{error.what}\n\n{found}", error.fix) from None
 
 
-def _still_failing(stack: Stack, before: History, after: History) -> Sequence[str]:
-    """Return the services and public URLs that fail after a deploy or rollback.
-
-    If the update added a revision to the release history, return the failures recorded there.
-    Otherwise request the URLs now.
-    """
-    if after.next_number != before.next_number:
-        return after.revisions[-1].failing_services + after.revisions[-1].failing_urls
-    return [
-        response.url
-        for response in smoke_test.check_urls(stack.services_of(after), after.login_header)
-        if response.error
-    ]
+def _read_ending(stack: Stack, before: History, began: datetime, failed: str) -> ending.Ending:
+    cluster, history, first = stack.connect(), stack.history(), before.next_number
+    return ending.read(cluster, stack.name, history, first=first, began=began, failed=failed)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
-from lightkube.resources.apps_v1 import DaemonSet, Deployment
+from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.clients.kubernetes.log_lines import sanitize
@@ -25,6 +25,7 @@ from honeydue.errors import OpsError
 from honeydue.local.waiting import waiting_for
 from honeydue.release.planning.advice import NEXT_LINE
 from honeydue.release.planning.next_steps import Situation, next_steps, unfinished_revisions
+from honeydue.release.workloads import rollout
 from ops.cluster import old_cluster
 from ops.cluster.observed import Observed
 from ops.pulumi.stack import Stack
@@ -134,7 +135,8 @@ def _overview(snapshot: Snapshot) -> list[Fact]:
     nodes = [
         Fact(n.name, paint(n.problem, "red") if n.problem else "Ready") for n in snapshot.nodes
     ]
-    services = [Fact(name, _pods(workload)) for name, workload in _services(snapshot).items()]
+    replica_sets = list(filter(in_app_namespace, snapshot.objects.replica_sets))
+    services = [Fact(name, _pods(own, replica_sets)) for name, own in _services(snapshot).items()]
     return [
         *nodes,
         *services,
@@ -159,19 +161,21 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     return {name: workloads[name] for name in order if name in workloads}
 
 
-def _pods(service: Deployment | DaemonSet) -> str:
+def _pods(service: Deployment | DaemonSet, replica_sets: Sequence[ReplicaSet]) -> str:
     """Summarize a workload's pods, such as `3 of 3 ready, commit 237c6b8`."""
-    label = "commit"
+    label, commit = "commit", annotation(service, TAG_ANNOTATION)
     if isinstance(service, DaemonSet):
         ready = filled(service.status).numberReady
         wanted = filled(service.status).desiredNumberScheduled
     else:
         status = filled(service.status)
         ready, wanted = status.readyReplicas or 0, filled(service.spec).replicas or 0
-        if (status.replicas or 0) > (status.updatedReplicas or 0):
+        first, *others = rollout.serving(service, replica_sets)
+        if others:
             label = "partly updated to commit"
+        else:
+            commit = annotation(first, TAG_ANNOTATION)
     pods = f"{ready} of {wanted} ready" if wanted else paint("stopped (0 replicas)", "yellow")
-    commit = annotation(service, TAG_ANNOTATION)
     text = f"{pods}, {label} {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
 

@@ -280,6 +280,8 @@ class Controller:
             for version in old:
                 self._scale(version, 0)
         if new:
+            copied = self._deployment["metadata"].get("annotations", {})
+            new.replica_set["metadata"].setdefault("annotations", {}).update(copied)
             new.replica_set["spec"]["minReadySeconds"] = self.spec.get("minReadySeconds", 0)
         self._publish(len(new.started) if new else 0)
 

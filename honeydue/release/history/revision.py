@@ -90,6 +90,10 @@ class Revision(Stored):
     migrations: tuple[str, ...] = ()
     baseline: dict[str, Counts] = Field(default_factory=dict)
     verification: str = ""
+    observed_seconds: int | None = None
+    """How long its new pods were observed. 0 if that was skipped, and None if it had none."""
+    passed_paths: tuple[str, ...] = ()
+    """The required paths that have passed on every host, such as `api /api/tasks/`."""
 
     # How far it came, if it did not succeed
     went_live: bool = False
@@ -108,6 +112,7 @@ class Revision(Stored):
 
     # What was still wrong afterwards
     failing_urls: tuple[str, ...] = ()
+    unchecked_urls: tuple[str, ...] = ()
     failing_services: tuple[str, ...] = ()
     """The services that fail a required request or most others, although not by its fault."""
     notes: tuple[str, ...] = ()

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
-from contextlib import suppress
 from typing import Final
 
 from lightkube.resources.apps_v1 import Deployment
 
-from honeydue.clients.kubernetes.objects import filled, name_of
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.diagnostics.diagnosis import is_in_canary
 from honeydue.errors import OpsError
 from honeydue.release.run.announcement import progress
@@ -76,7 +75,7 @@ class PutBack:
         rollout.start_all_pods(self._cluster, rollout.observed(self._cluster, name, progress()))
 
     def wait(self) -> list[str]:
-        """Wait for the earlier pods. Return the lines that say what is back, and what is down."""
+        """Wait for the earlier pods. Return the lines that say what is back, and what is not."""
         if self._started:
             progress()(f"{self._verdict}. Putting back {', '.join(self._started)}")
         deadline, back = time.monotonic() + WAIT_SECONDS, []
@@ -99,14 +98,7 @@ class PutBack:
             lines.append(f"put back on the earlier pods: {', '.join(back)}. Any migration remains")
         if kept := self._broken.difference(self._started, self._rollouts.undone):
             lines.append(f"left on the failed release: {', '.join(sorted(kept))}. See {RULE}")
-        return [*lines, *self._problems, *self._describe_outages()]
-
-    def _describe_outages(self) -> list[str]:
-        lines = []
-        with suppress(OpsError):
-            for name in map(name_of, filter(rollout.is_down, self._cluster.all(Deployment))):
-                if old := self._rollouts.renamed_from.get(name):
-                    lines.append(f"{name} is DOWN, and {', '.join(old)} was stopped for it")
-                elif name in self._rollouts.started:
-                    lines.append(f"{name} is DOWN")
-        return lines
+        for name, old in self._rollouts.renamed_from.items():
+            if old and name in self._broken:
+                lines.append(f"{', '.join(old)} was stopped for {name}, and stays stopped")
+        return [*lines, *self._problems]

@@ -21,8 +21,11 @@ class Results(NamedTuple):
     """The fields of a revision that its verification fills in."""
 
     verification: str
+    observed_seconds: int | None
+    passed_paths: tuple[str, ...]
     notes: tuple[str, ...]
     failing_urls: tuple[str, ...]
+    unchecked_urls: tuple[str, ...]
     failing_services: tuple[str, ...]
 
 

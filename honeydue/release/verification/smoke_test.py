@@ -329,12 +329,12 @@ def advice(service: str, statuses: Iterable[int], rejects_login: bool, anyway: s
     return text
 
 
-def describe_passed(results: Iterable[UrlResult]) -> str:
-    """Return the required paths that have passed and never failed, as in `api /api/tasks/`."""
+def passed_paths(results: Iterable[UrlResult]) -> tuple[str, ...]:
+    """Return the required paths that have passed on every host, as in `api /api/tasks/`."""
     required = [
         (f"{result.service_name} {urlsplit(result.url).path}", result)
         for result in results
-        if result.is_required and not result.blocked
+        if result.is_required
     ]
-    failed = {name for name, result in required if result.error}
-    return ", ".join(dict.fromkeys(name for name, _ in required if name not in failed))
+    others = {name for name, result in required if result.error or result.blocked}
+    return tuple(dict.fromkeys(name for name, _ in required if name not in others))

@@ -9,7 +9,7 @@ from typing import Any
 
 import httpx2
 import pytest
-from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from werkzeug import Request
 from werkzeug.wrappers import Response
 
@@ -99,14 +99,21 @@ def test_kubelet_error_is_not_taken_for_the_log_of_a_crash(prod: FakeProduction)
     assert prod.findings()[0]["log"] == ["the schema is old"]
 
 
-@pytest.mark.parametrize(("pods", "label"), [(3, "commit"), (4, "partly updated to commit")])
-def test_old_pods_are_not_taken_for_the_new_commit(pods: int, label: str) -> None:
-    api = {
-        "metadata": {"annotations": {TAG_ANNOTATION: "abc1234"}},
-        "spec": {"replicas": 3, "selector": {}, "template": {}},
-        "status": {"replicas": pods, "readyReplicas": 3, "updatedReplicas": 3},
-    }
-    assert health._pods(typed(Deployment, api)) == f"3 of 3 ready, {label} abc1234"
+@pytest.mark.parametrize(
+    ("ready", "commit"),
+    [((0, 3), "commit new"), ((2, 1), "partly updated to commit new"), ((3, 0), "commit old")],
+)
+def test_the_commit_of_a_service_is_that_of_its_ready_pods(
+    ready: tuple[int, int], commit: str
+) -> None:
+    def manifest(tag: str, count: int) -> Any:
+        about = {"name": "api", "labels": {NAME: "api"}, "annotations": {TAG_ANNOTATION: tag}}
+        spec = {"replicas": 3, "selector": {}, "template": {}}
+        return {"metadata": about, "spec": spec, "status": {"replicas": 4, "readyReplicas": count}}
+
+    replica_sets = [typed(ReplicaSet, own) for own in map(manifest, ("old", "new"), ready)]
+    api = typed(Deployment, manifest("new", 3))
+    assert health._pods(api, replica_sets) == f"3 of 3 ready, {commit}"
 
 
 def test_node_under_maintenance_raises_no_alarm_while_the_command_runs(

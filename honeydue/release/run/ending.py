@@ -1,0 +1,278 @@
+"""Says what production is doing when a deploy, a rollback, a repair or a switch has ended.
+
+    The rollback failed. Production runs parts of two releases.
+      worker     DOWN: the container crashes; see its last log lines
+      admin      up, but still runs revision 2 (ba40b98)
+      api        up, and runs revision 3 (4d03c0b)
+
+The first two lines tell whether users are affected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final
+
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
+from lightkube.resources.core_v1 import Event, Node, Pod
+
+from honeydue import health, suggest
+from honeydue.application.annotations import CHANGED_BY
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import sanitize
+from honeydue.clients.kubernetes.objects import annotation, filled, is_terminating, label, name_of
+from honeydue.config import stacks
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models.services import REDIS, has_redis
+from honeydue.diagnostics import traffic
+from honeydue.diagnostics.diagnosis import Fact, Objects, diagnose
+from honeydue.errors import OpsError
+from honeydue.health import requests
+from honeydue.local.waiting import waiting_for
+from honeydue.release.history.history import History
+from honeydue.release.history.revision import Revision
+from honeydue.release.verification import smoke_test
+from honeydue.release.workloads import rollout
+
+WIDTH: Final = 100
+_LABEL: Final = 11
+
+
+@dataclass(frozen=True)
+class Ending:
+    """A verdict, and one fact on each line. What needs attention comes first."""
+
+    verdict: str
+    attention: Sequence[Fact] = ()
+    facts: Sequence[Fact] = ()
+    is_failing: bool = False
+    """True if a public URL fails, or the run has recorded a failing service."""
+
+    @property
+    def fix(self) -> str:
+        """What to do after a command that has succeeded, or "" if nothing needs attention."""
+        return f"to find the cause: {suggest.ops('status')}" if self.attention else ""
+
+    def __str__(self) -> str:
+        lines = [f"  {name + ' ':<{_LABEL}}{text}" for name, text in (*self.attention, *self.facts)]
+        return "\n".join([self.verdict, *map(sanitize, lines)])
+
+
+@waiting_for("the services and the nodes")
+def read(
+    cluster: Cluster, stack: str, history: History, *, first: int, began: datetime, failed: str
+) -> Ending:
+    """Look at production. This never raises OpsError.
+
+    `first` is the number that the command's first revision got, or would have got. `began` is when
+    the command began its changes, and `failed` is its name, such as "deploy", or "" on success.
+    """
+    runs = [run for run in history.revisions if run.number >= first]
+    verified = runs[-1] if runs and runs[-1].has_succeeded else None
+    production = _Production(stack, history)
+    production.check_urls(verified)
+    try:
+        production.check_cluster(cluster, began)
+    except OpsError:
+        production.is_readable = False
+
+    attention = list(production.attention())
+    if failed and not (runs and runs[0].has_succeeded):
+        verdict = _failure(failed, runs, production)
+    else:
+        verdict = f"{stacks.title(stack)} runs {history.deployed}"
+        verdict += ", but needs attention." if attention else "."
+    facts = list(production.facts())
+    if verified and verified.release:
+        facts.append(_verified(verified))
+    minutes, seconds = divmod(round((datetime.now(UTC) - began).total_seconds()), 60)
+    facts.append(Fact("time", f"{minutes} min {seconds} s" if minutes else f"{seconds} s"))
+    return Ending(verdict, attention, facts, production.is_failing)
+
+
+def without_a_state(stack: str, failed: str) -> Ending:
+    """Return the ending of a command that has failed, and cannot read Pulumi's state."""
+    why = Fact("state", "Pulumi's state could not be read, so users may be affected")
+    return Ending(f"The {failed} failed. {stacks.title(stack)} could not be checked.", [why])
+
+
+def _failure(command: str, runs: Sequence[Revision], production: _Production) -> str:
+    subject = f"The {command} failed"
+    if runs and runs[0].phase in ("build", "scan"):
+        subject = f"The {runs[0].phase} failed, and no service has changed"
+    elif runs and runs[-1].action == "auto-rollback":
+        subject += (
+            ", and was rolled back" if runs[-1].has_succeeded else ", and so did its rollback"
+        )
+    return f"{subject}. {stacks.title(production.stack)} {production.summary()}."
+
+
+def _verified(run: Revision) -> Fact:
+    observed = f"new pods for {run.observed_seconds} s, " if run.observed_seconds else "only "
+    return Fact("verified", _listing(observed, ["health checks", *run.passed_paths]))
+
+
+def _listing(start: str, items: Sequence[str]) -> str:
+    """List as many items as fit on the line, but at least one."""
+    for count in range(len(items), 0, -1):
+        more = f", and {len(items) - count} more" if count < len(items) else ""
+        text = start + ", ".join(items[:count]) + more
+        if 2 + _LABEL + len(text) <= WIDTH:
+            break
+    return text
+
+
+def _attempts_to_change(history: History, name: str) -> Iterator[Revision]:
+    """Yield the unfinished deploys in which this service differs from the deployed release."""
+    deployed = history.deployed_release
+    for run in history.attempts_since_deployed:
+        for release in history.releases_of([run]):
+            if not (deployed and name in deployed.pods) or release.replaces_pods_of(deployed, name):
+                yield run
+
+
+def _one_for_each_release(revisions: Iterable[Revision]) -> list[Revision]:
+    return list({run.release: run for run in revisions}.values())
+
+
+@dataclass
+class _Production:
+    """What the public URLs and the cluster show. The mappings are by service or node."""
+
+    stack: str
+    history: History
+    is_readable: bool = True
+    is_failing: bool = False
+    up: list[str] = field(default_factory=list)
+    down: dict[str, str] = field(default_factory=dict)
+    failing: dict[str, str] = field(default_factory=dict)
+    revisions: dict[str, list[Revision]] = field(default_factory=dict)
+    """What each service runs, unless that is the same in the deployed and the failed releases."""
+    nodes: dict[str, str] = field(default_factory=dict)
+    unchecked_urls: Sequence[str] = ()
+    requests: str = ""
+
+    def __post_init__(self) -> None:
+        self._services = read_services(self.stack, self.history.config)[0]
+
+    def check_urls(self, verified: Revision | None) -> None:
+        """Take the results of a run that has just been verified. Otherwise request the URLs."""
+        if verified:
+            failing, self.unchecked_urls = verified.failing_urls, verified.unchecked_urls
+            self.failing = dict.fromkeys(verified.failing_services, "FAILING: users get errors")
+        else:
+            results = smoke_test.check_urls(self._services, self.history.login_header)
+            failing = tuple(result.url for result in results if result.error)
+            self.unchecked_urls = [result.url for result in results if not result.is_measured]
+        self.is_failing = bool(failing or self.failing)
+        for check in smoke_test.checks(self._services):
+            if check.url in failing and check.url not in self.unchecked_urls:
+                self.failing.setdefault(check.service_name, f"FAILING: {check.url}")
+
+    def check_cluster(self, cluster: Cluster, began: datetime) -> None:
+        """Raises OpsError."""
+        objects = Objects(
+            nodes=cluster.all(Node),
+            pods=cluster.all(Pod),
+            events=cluster.all(Event),
+            deployments=cluster.all(Deployment),
+            replica_sets=cluster.all(ReplicaSet),
+        )
+        self._check_services(objects)
+        self._check_requests(cluster, objects.pods, began)
+        for node in cluster.nodes().values():
+            if not (node.ready and node.responds):
+                self.nodes[node.name] = "DOWN. Requests can fail for as long as it is in DNS"
+            elif node.problem:
+                self.nodes[node.name] = f"unhealthy: {node.problem}"
+
+    def _check_services(self, objects: Objects) -> None:
+        causes = {found.service: found.cause for found in diagnose(objects) if found.critical}
+        deployments = {name_of(live): live for live in objects.deployments}
+        attempts = self.history.releases_of(self.history.attempts_since_deployed)
+        added = [name for release in attempts for name in release.pods if name != REDIS]
+        redis = [REDIS] if has_redis(self._services) else []
+        for name in dict.fromkeys([*self._services, *added, *redis]):
+            live, service = deployments.get(name), self._services.get(name)
+            if not live:
+                if service and service.replicas and not service.schedule:
+                    self.down[name] = "DOWN: its Deployment is missing"
+            elif health.stopped_service(live.to_dict()):
+                self.down[name] = "DOWN: it is stopped"
+            elif filled(live.spec).replicas:
+                self._note_revisions(live, objects.replica_sets)
+                if rollout.is_down(live):
+                    self.down[name] = f"DOWN: {causes.get(name) or 'none of its pods is ready'}"
+                else:
+                    self.up.append(name)
+
+    def _note_revisions(self, live: Deployment, replica_sets: Sequence[ReplicaSet]) -> None:
+        name = name_of(live)
+        if failed := {str(run.number): run for run in _attempts_to_change(self.history, name)}:
+            numbers = {annotation(own, CHANGED_BY) for own in rollout.serving(live, replica_sets)}
+            found = [failed.get(number, self.history.deployed) for number in sorted(numbers)]
+            self.revisions[name] = _one_for_each_release(run for run in found if run)
+
+    def _check_requests(self, cluster: Cluster, pods: Sequence[Pod], began: datetime) -> None:
+        if not any(service.hosts for service in self._services.values()):
+            return
+        now = datetime.now(UTC)
+        log = traffic.read(cluster, (now - began).total_seconds())
+        logged = [request for request in log.requests if request.at >= began]
+        self.requests = requests.describe(logged)
+        if not log.is_readable:
+            self.requests = (
+                "requests were not counted, because Traefik's access log could not be read"
+            )
+        for name in self.up:
+            own = [pod for pod in pods if label(pod) == name and not is_terminating(pod)]
+            if requests.users_get_errors(traffic.served_by(own, logged), now):
+                self.failing.setdefault(name, "FAILING: users get errors")
+
+    @property
+    def _running(self) -> list[Revision]:
+        """One revision for each release that has pods. Empty if that is only the deployed one."""
+        running = _one_for_each_release(run for own in self.revisions.values() for run in own)
+        return [] if running == [self.history.deployed] else running
+
+    def summary(self) -> str:
+        """Complete a sentence about production after a failure."""
+        running = self._running
+        if not self.is_readable:
+            return "could not be checked"
+        if self.up in ([], [REDIS]):
+            return "is down"
+        if len(running) > 1:
+            return f"runs parts of {'two' if len(running) == 2 else 'several'} releases"
+        return f"runs the failed {running[0]}" if running else f"runs {self.history.deployed}"
+
+    def attention(self) -> Iterator[Fact]:
+        for name in dict.fromkeys([*self.down, *self.failing]):
+            yield Fact(name, self.down.get(name) or self.failing[name])
+        if not self.is_readable:
+            yield Fact("cluster", "it could not be read, so services and nodes were not checked")
+        yield from map(Fact._make, self.nodes.items())
+        if self._running:
+            yield from self._releases()
+        if self.unchecked_urls:
+            yield Fact("unchecked", _listing("", self.unchecked_urls))
+
+    def _releases(self) -> Iterator[Fact]:
+        """Say what each service runs, beginning with those that the operator does not want."""
+        last = self.history.attempts_since_deployed[-1]
+        is_updated = {
+            name: last.release in [run.release for run in own]
+            for name, own in self.revisions.items()
+            if name not in self.down
+        }
+        for name in sorted(is_updated, key=is_updated.__getitem__, reverse=not last.rollback_to):
+            verb = "up, and runs" if is_updated[name] else "up, but still runs"
+            yield Fact(name, f"{verb} {' and '.join(map(str, self.revisions[name]))}")
+
+    def facts(self) -> Iterator[Fact]:
+        if self.up and not (self.down or self.failing):
+            yield Fact("services", _listing("all are up: ", self.up))
+        if self.requests:
+            yield Fact("meanwhile", self.requests)
