@@ -236,7 +236,8 @@ def _ssl_mode(snapshot: Snapshot) -> Iterator[Line]:
                 return
             # A repair would change the mode under production.
             steps.insert(0, suggest.pulumi("config set --path honeydue:dns.manageZone false"))
-        yield Finding("the zone", "wrong SSL mode", "", cause, " && ".join(steps), kind=Kind.STATE)
+        fix = " && ".join(steps)
+        yield Finding("the zone", "wrong SSL mode", "", cause, fix, kind=Kind.STATE, change={})
 
 
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:

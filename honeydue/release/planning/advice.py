@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
+
+from honeydue import suggest
 
 NEXT_LINE: Final = "\n       "
 """Separates the lines of a fix, and aligns them under the text that follows `fix:`."""
@@ -19,10 +20,18 @@ class Step:
     command: str = ""
     dangers: tuple[str, ...] = ()
     """What the operator accepts by running the command."""
+    action: str = ""
+    """The action of the operation that it runs. "deploy" applies the stack file."""
 
-    @property
-    def deploys_the_file(self) -> bool:
-        return bool(re.search(r"\bops deploy\b|\bpulumi (-C .+ )?up\b", self.command))
+    @staticmethod
+    def deploy(purpose: str, options: str = "--settings-only") -> Step:
+        return Step(purpose, suggest.ops(f"deploy {options}".strip()), action="deploy")
+
+    def accepting(self, *dangers: str) -> Step:
+        """Return this step with consent to these dangers."""
+        option = " --allow-danger" if dangers and not self.dangers else ""
+        accepted = tuple(dict.fromkeys((*self.dangers, *dangers)))
+        return replace(self, command=self.command + option, dangers=accepted)
 
     def __str__(self) -> str:
         if self.purpose and self.command:

@@ -143,8 +143,7 @@ def _failed_updates(plan: Plan) -> Iterator[Danger]:
 
 
 def reverting_the_update() -> Step:
-    purpose = "if the update of this repository is the cause, revert it with git, then"
-    return Step(purpose, suggest.ops("deploy --settings-only"))
+    return Step.deploy("if the update of this repository is the cause, revert it with git, then")
 
 
 def _stale_state(plan: Plan) -> Iterator[Danger]:
@@ -162,7 +161,7 @@ def _stale_state(plan: Plan) -> Iterator[Danger]:
 def deploying_the_file() -> Step:
     """`ops deploy` would take the commit from the checkout, or from the stale history."""
     purpose = "check that the stack file has the commit and the settings that should run, then"
-    return Step(purpose, f"{suggest.pulumi('refresh')} && {suggest.pulumi('up')}")
+    return Step(purpose, f"{suggest.pulumi('refresh')} && {suggest.pulumi('up')}", action="deploy")
 
 
 def _stale_file(plan: Plan) -> Iterator[Danger]:
@@ -250,7 +249,7 @@ def _unwanted_commits(plan: Plan) -> Iterator[Danger]:
         return  # It undoes an unfinished switch.
     alternative = None
     if plan.operation.action == "deploy" and not history.has_abandoned(intended.commits.values()):
-        alternative = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
+        alternative = Step.deploy("to deploy only the settings")
     for name, commit in (release.images | release.commits).items():
         if by := history.abandoned_by([commit]):
             noun = "commit" if name in release.commits else "image"

@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import takewhile
 from typing import Final, NamedTuple
 
@@ -95,10 +96,7 @@ def next_steps(situation: Situation) -> list[Track]:
         of_release = [found for found in of_release if not _may_be_a_nodes_fault(situation, found)]
     if of_release and (situation.cluster_responds or not of_nodes):
         causes.append(min(of_release, key=lambda finding: _rank(situation, finding)))
-    return [
-        Track(cause, _without_a_stale_file(situation, _advice_for(situation, cause)))
-        for cause in causes
-    ]
+    return [Track(cause, _accepted(situation, _advice_for(situation, cause))) for cause in causes]
 
 
 def render_tracks(tracks: Sequence[Track], after: str = "") -> str:
@@ -201,20 +199,16 @@ def _replaces_pods(history: History, revisions: Sequence[Revision], name: str) -
 
 def _advice_for(situation: Situation, finding: Finding) -> Advice:
     if finding.kind is Kind.SERVER:
-        advice = _rebuild(situation)
-        if situation.is_cluster_discarded:
-            return replace(advice, steps=list(map(_with_consent_to_erase, advice.steps)))
-        return advice
+        return _rebuild(situation)
     if finding.kind in (Kind.ACCESS, Kind.STATE, Kind.NODE):
-        return Advice([Step(f"for {finding.about}", finding.fix)])
+        return Advice([_own_fix(finding, "for")])
     if situation.is_busy:
         wait = "wait for the running command; if it was killed, rerun it with --break-lock"
         return Advice([Step(wait)])
     if progress := situation.history.unfinished_switch:
         advice = _during_a_switch(situation.history, progress)
         if finding.kind is Kind.POD and finding.fix and finding.change is None:
-            own = Step(f"to fix {finding.about}", finding.fix)
-            return replace(advice, steps=[own, *advice.steps])
+            return replace(advice, steps=[_own_fix(finding, "to fix"), *advice.steps])
         return advice
     if situation.history.is_stale and finding.kind is not Kind.POD:
         return _on_a_stale_state(situation)
@@ -225,6 +219,11 @@ def _advice_for(situation: Situation, finding: Finding) -> Advice:
         otherwise = Step("if that changes nothing, look at Traefik", suggest.ops("logs traefik"))
         return replace(advice, steps=[*advice.steps, otherwise])
     return advice
+
+
+def _own_fix(finding: Finding, purpose: str) -> Step:
+    action = "" if finding.change is None else "deploy"
+    return Step(f"{purpose} {finding.about}", finding.fix, action=action)
 
 
 def _during_a_switch(history: History, progress: SwitchProgress) -> Advice:
@@ -261,38 +260,31 @@ def _on_a_stale_state(situation: Situation) -> Advice:
 
 
 def _rebuild(situation: Situation) -> Advice:
-    command = suggest.ops("rebuild")
-    history = situation.history
+    command, history = suggest.ops("rebuild"), situation.history
+    rebuild = partial(Step, command=command, action="rebuild")
     if not (history.intended and (intended := restore.intended(history, "rebuild"))):
-        return Advice([Step("to create the missing servers", command)])
+        return Advice([rebuild("to create the missing servers")])
     if failed := history.failures.get(history.intended.release):
         fix = f"{failed} failed. To rebuild with a fix, put it in the stack file, then"
         retry = "if it failed only because servers were lost"
-        steps = [Step(fix, f"{command} --from-file"), *_option(situation, intended, retry, command)]
-        return Advice(steps, is_decision=True)
+        from_file = rebuild(fix, command=f"{command} --from-file")
+        return Advice([from_file, *_option(situation, intended, retry, command)], is_decision=True)
     interrupted = history.interrupted_rebuild
     if interrupted and not interrupted.rollback_to:  # The file may have been edited since.
         steps = []
         if plan := _plan_of_the_file(situation, None, is_rebuild=True):
             steps.append(_with_consent(plan, "to resume the rebuild", f"{command} --from-file"))
         steps += _option(situation, intended, f"to resume it with {history.intended}", command)
-        return Advice(steps or [Step("correct the stack file, then", command)], is_decision=True)
+        return Advice(steps or [rebuild("correct the stack file, then")], is_decision=True)
     purpose = "to resume the rebuild" if interrupted else "to replace the lost servers"
     return _restore(situation, intended, purpose, command)
-
-
-def _with_consent_to_erase(step: Step) -> Step:
-    """A rebuild that has begun to erase the cluster resumes even if some node serves users."""
-    if "ops rebuild" not in step.command:
-        return step
-    command = f"{step.command.removesuffix(' --allow-danger')} --allow-danger"
-    return Step(step.purpose, command, (*step.dangers, "every node will be erased"))
 
 
 def _service(situation: Situation, finding: Finding) -> Advice:
     """Advise on a failing service."""
     history = situation.history
-    own = Step(f"to fix {finding.about}", finding.fix or suggest.ops(f"logs {finding.service}"))
+    fix = finding.fix or suggest.ops(f"logs {finding.service}")
+    own = _own_fix(replace(finding, fix=fix), "to fix")
     advice = Advice([own]) if finding.change is None else _deploying(situation, own, finding.change)
     # If the finding has a change, its fix is a deploy.
     if history.runs_to_recover_from and finding.change is None:
@@ -390,12 +382,12 @@ def _recovery(situation: Situation) -> Advice:
 
 
 def _first_deploy(history: History) -> Advice:
-    up = suggest.pulumi("up")
+    up = Step("to fix a setting, correct it, then", suggest.pulumi("up"), action="deploy")
     if history.failures:
-        deploy = suggest.ops("deploy --no-rollback")
-        code = Step("to fix the code, commit the fix or check out a good commit, then", deploy)
-        return Advice([code, Step("to fix a setting, correct it, then", up)], is_decision=True)
-    return Advice([Step("to resume the first deploy", f"{suggest.ops('repair')} && {up}")])
+        purpose = "to fix the code, commit the fix or check out a good commit, then"
+        return Advice([Step.deploy(purpose, "--no-rollback"), up], is_decision=True)
+    command = f"{suggest.ops('repair')} && {up.command}"
+    return Advice([Step("to resume the first deploy", command, action="deploy")])
 
 
 def _restore(situation: Situation, operation: Restore, purpose: str, command: str) -> Advice:
@@ -407,7 +399,7 @@ def _restore(situation: Situation, operation: Restore, purpose: str, command: st
     if plan.needs_any_of(situation.lost_images):
         return without_the_image(situation, plan)
     if not (found := dangers(plan)):
-        return Advice([Step(purpose, command)])
+        return Advice([Step(purpose, command, action=operation.action)])
     safer = safer_steps(situation, plan, found, command)
     return Advice([*safer, _with_consent(plan, purpose, command)], is_decision=True)
 
@@ -442,7 +434,7 @@ def stay_or_go_back(situation: Situation, *, code_only: bool) -> Advice:
                 steps += code_only_steps(restore.plan(situation.stack, history, back, {}))
         else:
             steps += _rollback(situation, earlier[0], f"to go back to {earlier[0]}")
-    return _without_a_stale_file(situation, Advice(steps, is_decision=True))
+    return _accepted(situation, Advice(steps, is_decision=True))
 
 
 def without_the_image(situation: Situation, rollback: Plan) -> Advice:
@@ -465,15 +457,29 @@ def without_the_image(situation: Situation, rollback: Plan) -> Advice:
         steps.append(_with_consent(replace(plan, older_commits=older), purpose, line))
     purpose = f"to choose another rollback target than {rollback.target}"
     steps.append(Step(purpose, suggest.ops("releases")))
-    return _without_a_stale_file(situation, Advice(steps, is_decision=True))
+    return _accepted(situation, Advice(steps, is_decision=True))
+
+
+def _accepted(situation: Situation, advice: Advice) -> Advice:
+    """Rewrite or replace the steps that would be refused."""
+    steps, is_decision = [], advice.is_decision
+    for step in advice.steps:
+        plan = _plan_of_the_file(situation, None) if step.action == "deploy" else None
+        if switch := plan and situation.history.switch_away_from(plan.release.database):
+            steps += _updating_the_file(situation, switch)  # The file predates that switch.
+            is_decision = True
+        elif step.action == "rebuild" and situation.is_cluster_discarded:
+            # A rebuild that has begun to erase the cluster resumes even if a node serves users.
+            steps.append(step.accepting("every node will be erased"))
+        else:
+            steps.append(step)
+    return Advice(list(dict.fromkeys(steps)), is_decision)
 
 
 def _with_consent(plan: Plan, purpose: str, command: str) -> Step:
     """Return a step that lists the plan's dangers, and accepts them so that it is not refused."""
-    found = tuple(danger.text for danger in dangers(plan))
-    if found:
-        command += " --allow-danger"
-    return Step(purpose, command, found)
+    step = Step(purpose, command, action=plan.operation.action)
+    return step.accepting(*(danger.text for danger in dangers(plan)))
 
 
 # Alternatives to a dangerous plan
@@ -485,7 +491,7 @@ def safer_steps(
     """Return the ways to avoid some of the dangers `found` in `plan`, which `command` would run."""
     steps = [danger.alternative for danger in found if danger.alternative]
     if plan.history.unfinished_switch:  # Every deploy, rollback and repair is refused.
-        return [step for step in dict.fromkeys(steps) if not step.deploys_the_file]
+        return [step for step in dict.fromkeys(steps) if step.action != "deploy"]
     if plan.operation.is_rebuild and not plan.target and plan.history.intended:
         steps.append(Step(f"to restore {plan.history.intended}, rerun it without --from-file"))
     situation = replace(situation, drifts=plan.drifts)
@@ -497,7 +503,7 @@ def safer_steps(
         else:
             others = code_only_steps(plan, situation.lost_images)
         steps += (step for step in others if {danger.text for danger in found} - set(step.dangers))
-    return list(_without_a_stale_file(situation, Advice(list(dict.fromkeys(steps)))).steps)
+    return list(_accepted(situation, Advice(steps)).steps)
 
 
 def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
@@ -506,7 +512,7 @@ def _keeping_manual_changes(situation: Situation, plan: Plan) -> Iterator[Step]:
         if not drift.adoption:
             continue
         command = f"{drift.adoption} && {suggest.ops('deploy --settings-only')}"
-        step = Step(f"to keep {drift.name} {drift.kept_state}", command)
+        step = Step(f"to keep {drift.name} {drift.kept_state}", command, action="deploy")
         yield from _deploying(situation, step, dict(drift.setting)).steps
 
 
@@ -521,8 +527,7 @@ def code_only_steps(plan: Plan, lost_images: Collection[str] = ()) -> Iterator[S
     )
     if not target:
         if not history.release_of(live).is_like(plan.release):
-            purpose = "to fix forward, correct the faulty setting in the stack file, then"
-            yield Step(purpose, suggest.ops("deploy --settings-only"))
+            yield Step.deploy("to fix forward, correct the faulty setting in the stack file, then")
         return
     if history.has_abandoned(target.code):
         return
@@ -559,7 +564,7 @@ def refuse_to_undo_a_switch(plan: Plan) -> None:
     switch = history.switch_away_from(database)
     assert switch
     if plan.target:
-        steps = [step for step in code_only_steps(plan) if not step.deploys_the_file]
+        steps = [step for step in code_only_steps(plan) if step.action != "deploy"]
     else:
         situation = Situation(plan.settings.stack, history, drifts=plan.drifts, origin=plan.origin)
         steps = list(_updating_the_file(situation, switch))
@@ -570,20 +575,6 @@ def refuse_to_undo_a_switch(plan: Plan) -> None:
         f"but revision {switch.number} has switched to {switch.database}",
         Advice(steps, is_decision=True).render(),
     )
-
-
-def _without_a_stale_file(situation: Situation, advice: Advice) -> Advice:
-    """Replace the steps that would be refused, because the stack file predates a switch."""
-    if not any(step.deploys_the_file for step in advice.steps):
-        return advice
-    plan = _plan_of_the_file(situation, None)
-    switch = plan and situation.history.switch_away_from(plan.release.database)
-    if not switch:
-        return advice
-    steps: list[Step] = []
-    for step in advice.steps:
-        steps += _updating_the_file(situation, switch) if step.deploys_the_file else [step]
-    return Advice(list(dict.fromkeys(steps)), is_decision=True)
 
 
 def _updating_the_file(situation: Situation, switch: Revision) -> Iterator[Step]:
@@ -621,9 +612,9 @@ def _options(situation: Situation, failed: Revision) -> Iterator[Step]:
         yield from _for_a_rejected_login(situation, operation)
     if failed.rerendered:
         yield reverting_the_update()
-    yield Step("to fix the code, commit the fix, then", suggest.ops("deploy"))
+    yield Step.deploy("to fix the code, commit the fix, then", "")
     if not history.has_abandoned(intended.code):
-        yield Step("to fix a setting, correct it, then", suggest.ops("deploy --settings-only"))
+        yield Step.deploy("to fix a setting, correct it, then")
     others = [intended]
     # If a failed deploy has broken the restored release, an even older one is no remedy.
     is_broken_by_a_deploy = failed.phase == "verification" and any(
