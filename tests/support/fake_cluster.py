@@ -137,6 +137,7 @@ class FakeCluster(Cluster):
         """Make `wait_until` and the wait for an outage advance `clock` instead of sleeping."""
         time = SimpleNamespace(sleep=self._sleep, monotonic=lambda: self.clock)
         monkeypatch.setattr(failover, "time", time)
+        monkeypatch.setattr("honeydue.clients.kubernetes.client.time", time)
         monkeypatch.setattr(waiting, "sleep", self._sleep)
         monkeypatch.setattr(waiting, "monotonic", lambda: self.clock)
 

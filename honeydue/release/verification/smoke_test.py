@@ -187,15 +187,10 @@ def run(
         )
         for check in url_checks
     }
-
-    def lost_seconds() -> float:
-        return cluster.lost_seconds if cluster else 0
-
     line = "smoke test"
     report(line)
     while True:
-        lost = lost_seconds()
-        now = time.monotonic() - lost
+        now = cluster.online_time() if cluster else time.monotonic()
         results = [own.result(now, has_dead_nodes=has_dead_nodes) for own in series.values()]
         pending = [own for own, result in zip(series.values(), results, strict=True) if not result]
         if not pending:
@@ -206,9 +201,10 @@ def run(
             continue
         responses = urls.check(due)
         if cluster and not all(response.has_arrived for response in responses):
+            lost = cluster.lost_seconds
             has_dead_nodes |= cluster.has_dead_nodes()
-        if lost_seconds() > lost:  # Those requests say nothing.
-            continue
+            if cluster.lost_seconds > lost:  # We were offline, so those requests say nothing.
+                continue
         for response in responses:
             series[response.url].add(response, now)
             if response.error:

@@ -49,6 +49,7 @@ class Site:
         self.requests: list[tuple[float, httpx.Request]] = []
         time = SimpleNamespace(monotonic=lambda: self.clock, sleep=self._sleep)
         monkeypatch.setattr(smoke_test, "time", time)
+        monkeypatch.setattr("honeydue.clients.kubernetes.client.time", time)
         monkeypatch.setenv("HONEYDUE_EDGE", "192.0.2.1:443")  # No name is looked up.
         monkeypatch.setattr(httpx.HTTPTransport, "handle_request", self._respond)
 
