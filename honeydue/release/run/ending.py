@@ -56,7 +56,9 @@ class Ending:
         return f"to find the cause: {suggest.ops('status')}" if self.attention else ""
 
     def __str__(self) -> str:
-        lines = [f"  {name + ' ':<{_LABEL}}{text}" for name, text in (*self.attention, *self.facts)]
+        facts = (*self.attention, *self.facts)
+        width = max(_LABEL, *(len(fact.name) + 2 for fact in facts))
+        lines = [f"  {name:<{width}}{text}" for name, text in facts]
         return "\n".join([self.verdict, *map(sanitize, lines)])
 
 
