@@ -5,6 +5,7 @@ requiredPulumiVersion: ">=3.226.0"
 runtime:
   name: python
   options:
+    toolchain: pip # Otherwise a uv.lock or poetry.lock in a parent folder would choose it.
     virtualenv: .venv
 config:
   # Make a missing `provider=` an error, so that ambient credentials are never used by accident.

@@ -3,6 +3,7 @@ description: Your own resources. No deploy, rollback or rebuild runs this projec
 runtime:
   name: python
   options:
+    toolchain: pip
     virtualenv: ../../.venv
 config:
   pulumi:disable-default-providers:
