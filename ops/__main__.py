@@ -19,10 +19,6 @@ def main() -> int:
     # the other threads would then wait 5 ms for the interpreter lock.
     sys.setswitchinterval(0.0005)
 
-    # Pulumi's gRPC runs in this process. On macOS its fork handlers write to or close the pipes of
-    # the Automation API's subprocesses (grpc issues 19208 and 37642). gRPC reads this on import.
-    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-
     try:
         from ops import cli  # noqa: PLC0415 - after the lines above
 

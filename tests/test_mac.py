@@ -12,7 +12,6 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
-from unittest import mock
 
 import pytest
 
@@ -114,13 +113,9 @@ def test_a_missing_tool_is_reported_with_install_commands_for_both_systems(
 
 
 DEPLOY: Final = """
-import os, runpy, subprocess, sys, threading
+import os, subprocess, threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 subprocess._USE_VFORK = False
-sys.argv[1:] = ["--help"]
-with suppress(SystemExit):
-    runpy.run_module("ops", run_name="__main__")
 import grpc
 
 asked, go_on = threading.Event(), threading.Event()
@@ -145,7 +140,7 @@ os._exit(0)  # a server that stops may say so
 def test_grpc_does_not_interfere_with_subprocesses() -> None:
     """On macOS, subprocesses start with fork(), and gRPC can then close or write to their pipes.
 
-    On Linux, Python uses vfork() by default.
+    On Linux, Python uses vfork() by default. Like Pulumi's launcher, this imports gRPC first.
     """
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC")}
     done = subprocess.run(
@@ -153,12 +148,3 @@ def test_grpc_does_not_interfere_with_subprocesses() -> None:
         cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True,
     )  # fmt: skip
     assert done.stderr == ""
-
-
-def test_tools_start_without_a_fork() -> None:
-    """Under plain `pulumi up`, gRPC's fork handlers cannot be disabled."""
-    with mock.patch("os.posix_spawn", wraps=os.posix_spawn) as spawn:
-        assert processes.run("cat", stdin="text").stdout == "text"
-        with processes.started("true", variables={}, stderr=subprocess.PIPE) as process:
-            assert process.wait() == 0
-    assert spawn.call_count == 2

@@ -68,7 +68,8 @@ def fake_python(minor: int) -> str:
 )
 def test_make_finds_a_supported_python(tmp_path: Path, default: int, chosen: str) -> None:
     path = fake_tools(tmp_path, **{"python3": fake_python(default), "python3.14": fake_python(14)})
-    (tmp_path / "ops").symlink_to(REPOSITORY / "ops")
+    for folder in ("ops", "scripts"):
+        (tmp_path / folder).symlink_to(REPOSITORY / folder)
     command = ["make", "--dry-run", f"--file={REPOSITORY}/Makefile", "setup"]
     planned = subprocess.check_output(command, cwd=tmp_path, env={"PATH": path}, text=True)
     assert f"{chosen} -m venv .venv" in planned.splitlines()

@@ -1,10 +1,4 @@
-"""Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets.
-
-They must start without fork(), whose gRPC handlers can abort the child on macOS (grpc/grpc#43062).
-Under plain `pulumi up`, gRPC is imported before we could disable them. Python uses posix_spawn()
-instead if it gets the executable's path, `close_fds=False` and no `cwd`. The files that Python
-opens are still not inherited (PEP 446).
-"""
+"""Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets."""
 
 from __future__ import annotations
 
@@ -38,7 +32,6 @@ def run(
             [tool, *arguments],
             input=stdin,
             executable=require(tool),
-            close_fds=False,
             env=environment(tool, **variables or {}),
             timeout=timeout,
             text=not isinstance(stdin, bytes),
@@ -56,7 +49,6 @@ def started(
     with subprocess.Popen(
         command,
         executable=require(tool),
-        close_fds=False,
         env=environment(tool, **variables),
         **streams,
     ) as process:
