@@ -8,7 +8,7 @@ from typing import Final
 from rehearsal.home import REPOSITORY
 from tests.support.operator import Operator
 
-PREVIOUS_VERSION: Final = "45d1e3a5"
+PREVIOUS_VERSION: Final = "90bfa289"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
