@@ -462,7 +462,8 @@ def without_the_image(situation: Situation, rollback: Plan) -> Advice:
 
 def _accepted(situation: Situation, advice: Advice) -> Advice:
     """Rewrite or replace the steps that would be refused."""
-    steps, is_decision = [], advice.is_decision
+    steps: list[Step] = []
+    is_decision = advice.is_decision
     for step in advice.steps:
         plan = _plan_of_the_file(situation, None) if step.action == "deploy" else None
         if switch := plan and situation.history.switch_away_from(plan.release.database):

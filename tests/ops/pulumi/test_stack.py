@@ -263,7 +263,8 @@ def test_a_secret_from_a_file_is_stored_byte_for_byte(
     content = " first\r\nsécond\n\n"
     (tmp_path / "key").write_bytes(content.encode())
     monkeypatch.setattr("sys.stdin", io.StringIO("key\n"))
-    answer = answers.secret(Variable("INIT", filled_in, meaning="a key", source="< FILE"))
+    variable = Variable("INIT", filled_in, meaning="a key", source="< FILE")
+    answer = answers.secret(production.stack, variable)
     documented = "pulumi config set --secret --raw --path honeydue:secrets.BOOK < key"
     subprocess.run(documented, shell=True, check=True)
     settings = production.stack.settings

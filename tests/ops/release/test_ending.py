@@ -156,7 +156,11 @@ def test_a_failed_release_that_still_serves_errors_is_failing(
 def test_production_is_down_if_every_service_is_stopped(
     prod: FakeProduction, program: FakeProgram
 ) -> None:
-    program.meanwhile = lambda: [set_pods(prod, name, {2: 0}, replicas=0) for name in SERVICES]
+    def stop() -> None:
+        for name in SERVICES:
+            set_pods(prod, name, {2: 0}, replicas=0)
+
+    program.meanwhile = stop
     assert prod.ops("deploy badbad0 --yes --no-rollback") == 4
     assert ending(prod)[:2] == [
         "The deploy failed. Production is down.",
