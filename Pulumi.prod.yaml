@@ -74,6 +74,9 @@ config:
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
+  # Who gets a kubeconfig. If you change a number, `pulumi up` issues a new one and revokes the old.
+  honeydue:kubeconfigs: { operator: 1 }
+
   # The application's variables. Defaults: docs/reference/settings.md#preset-variables
   # `ops init` offers to import them from deploy/prod.env in the application's checkout.
   honeydue:environment:
@@ -90,5 +93,3 @@ config:
     APPLE_CLIENT_ID: CHANGE_ME
     B2_BUCKET_NAME: CHANGE_ME # Without uploads, delete this line and the next.
     B2_ENDPOINT: CHANGE_ME
-  # Who gets a kubeconfig. If you change a number, `pulumi up` issues a new one and revokes the old.
-  honeydue:kubeconfigs: { operator: 1 }
