@@ -87,8 +87,8 @@ def rehearse(home: Home, wanted: str, *, with_images: bool, official_providers: 
     try:
         copy.write()
         return tour.rehearse(home, with_images=with_images)
-    except RehearsalError as error:  # Refer to the original stack, which is the one to fix.
-        raise RehearsalError(str(error).replace(serve.stack(home), stack)) from None
+    except RehearsalError as error:
+        raise RehearsalError(own_stack.about_the_original(str(error), stack)) from None
     finally:
         tour.show("Settings replaced for this rehearsal", copy.replaced)
         tour.show("Not tested by this rehearsal", copy.untried)

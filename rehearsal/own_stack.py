@@ -391,3 +391,12 @@ def _sections(value: object) -> Iterator[Section]:
     if isinstance(value, list):
         for part in value:
             yield from _sections(part)
+
+
+def about_the_original(message: str, stack: str) -> str:
+    """Refer to the original stack, whose settings are the ones to fix.
+
+    Any other suggested command keeps the copy's name, or it would deploy the real stack.
+    """
+    copy = re.escape(f"rehearsal-{stack}")
+    return re.sub(rf"(?<!PULUMI_STACK=){copy}|{copy}(?= pulumi config )", stack, message)
