@@ -8,11 +8,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from honeydue import suggest
 from honeydue.config.changes import ENVIRONMENT, INHERITED_VALUES, SECRETS, SERVICES, value
 from honeydue.config.loading.preset_checks import is_placeholder
 from honeydue.config.models import preset, services, validators, variables
 from ops.pulumi.stack import Stack
-from ops.setup.plaintext import is_plain
+from ops.setup.plaintext import is_plain, is_public
 from ops.setup.questions import MISSING, is_unset
 from ops.terminal import ask, say, waiting
 
@@ -34,7 +35,7 @@ def offer_import(stack: Stack) -> None:
 
     def check(path: str) -> str:
         if path != "none":
-            found.update(read(Path(path).expanduser()))
+            found.update(read(Path(os.path.expanduser(path))))
         return path
 
     if ask(_QUESTION, check, os.path.relpath(usual) if usual.is_file() else "none") != "none":
@@ -64,6 +65,10 @@ def read(file: Path) -> dict[str, str]:
             problem = "repeats an earlier name"
         elif re.search("[\0\ud800-\udfff]", text):
             problem = "is not text in UTF-8"
+        elif text == "=":
+            problem = "looks like the end of a value that has several lines"
+        elif is_public(name) and re.search(r"://[^/\s]*:[^/\s]*@", text):
+            problem = "has a password in a variable that is never encrypted"
         if problem:
             raise ValueError(f"was not imported, because its line {number} {problem}")
         found[name] = text
@@ -134,7 +139,13 @@ def _apns_mounts(stack: Stack, path: str) -> dict[str, Any]:
 def _warnings(values: Mapping[str, str]) -> Iterator[str]:
     for name, text in values.items():
         if len(text) > 1 and text[0] == text[-1] and text[0] in "\"'":
-            yield f"{name} is in quotes. As with kubectl, the pods will get them as part of it"
+            place = (
+                f"--path {ENVIRONMENT}" if is_plain(name, text) else f"--secret --path {SECRETS}"
+            )
+            yield (
+                f"{name} is in quotes. As with kubectl, the pods will get them as part of it. "
+                f"To enter it without them: {suggest.pulumi(f'config set {place}.{name}')}"
+            )
         names_a_key = re.fullmatch(r"\w*(KEY|CERT|CREDENTIAL|ACCOUNT|SECRET)\w*_(PATH|FILE)", name)
         is_mounted = name == preset.APNS_PATH and text.startswith("/")
         is_a_key_file = re.fullmatch(_KEY_FILE, text) and "://" not in text

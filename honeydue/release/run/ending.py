@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Final
 
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
@@ -94,21 +95,31 @@ def read(
     return Ending(verdict, attention, facts, production.is_failing)
 
 
-def without_a_state(stack: str, failed: str) -> Ending:
-    """Return the ending of a command that has failed, and cannot read Pulumi's state."""
+def without_a_state(stack: str, command: str) -> Ending:
+    """Return the ending of a command that cannot read Pulumi's state, and so its own result."""
     why = Fact("state", "Pulumi's state could not be read, so users may be affected")
-    return Ending(f"The {failed} failed. {stacks.title(stack)} could not be checked.", [why])
+    verdict = f"The {command}'s result is unknown. {stacks.title(stack)} could not be checked."
+    return Ending(verdict, [why])
 
 
 def _failure(command: str, runs: Sequence[Revision], production: _Production) -> str:
-    subject = f"The {command} failed"
-    if runs and runs[0].phase in ("build", "scan"):
-        subject = f"The {runs[0].phase} failed, and no service has changed"
-    elif runs and runs[-1].action == "auto-rollback":
-        subject += (
-            ", and was rolled back" if runs[-1].has_succeeded else ", and so did its rollback"
-        )
+    is_build = bool(runs) and runs[0].phase in ("build", "scan")
+    subject = f"The {runs[0].phase if is_build else command} failed"
+    rollback = runs[-1] if runs and runs[-1].action == "auto-rollback" else None
+    if rollback and not rollback.has_succeeded:
+        subject += ", and so did its rollback"
+    elif rollback and (not is_build or _follows_a_started_deploy(production.history, runs[0])):
+        subject += ", and was rolled back"
+    elif is_build:
+        subject += ", and no service has changed"
     return f"{subject}. {stacks.title(production.stack)} {production.summary()}."
+
+
+def _follows_a_started_deploy(history: History, run: Revision) -> bool:
+    """Return True if an earlier deploy was unfinished, so that the rollback has undone it too."""
+    earlier = [other for other in history.revisions if other.number < run.number and other.release]
+    unfinished = takewhile(lambda other: not other.has_succeeded, reversed(earlier))
+    return any(other.has_started for other in unfinished)
 
 
 def _verified(run: Revision) -> Fact:
@@ -244,6 +255,8 @@ class _Production:
         running = self._running
         if not self.is_readable:
             return "could not be checked"
+        if not self.history.deployed:
+            return "has had no successful deploy yet"
         if self.up in ([], [REDIS]):
             return "is down"
         if len(running) > 1:
@@ -274,7 +287,7 @@ class _Production:
             yield Fact(name, f"{verb} {' and '.join(map(str, self.revisions[name]))}")
 
     def facts(self) -> Iterator[Fact]:
-        if self.up and not (self.down or self.failing):
+        if self._services and self.up and not (self.down or self.failing):
             yield Fact("services", _listing("all are up: ", self.up))
         if self.requests:
             yield Fact("meanwhile", self.requests)

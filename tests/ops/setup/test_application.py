@@ -144,7 +144,11 @@ def test_staging_does_not_get_the_imported_bucket(
 
 
 @pytest.mark.parametrize(
-    "line", [b"export KEY=walnut", b"-----walnut", b"KEY=wal\xffnut", b"DB_HOST=walnut"]
+    "line",
+    [
+        *(b"export KEY=walnut", b"-----walnut", b"KEY=wal\xffnut", b"DB_HOST=walnut"),
+        *(b"walnut==", b"EMAIL_HOST=smtp://me:walnut@smtp.vendor.net"),
+    ],
 )
 def test_an_unreadable_line_is_reported_by_its_number_and_nothing_is_imported(
     new: FakeProduction, line: bytes
