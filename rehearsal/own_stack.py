@@ -39,7 +39,7 @@ _RUN_ON_THIS_MACHINE: Final = ("postgres", "restic", "redis", "traefik")
 """Images that the rehearsal replaces with local processes, which can reach the host network."""
 _HARMLESS: Final = (
     r"PATH|HOME|USER|LOGNAME|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|NO_COLOR|SSL_CERT_\w+|\w+_CA_BUNDLE|"
-    r"(?i:\w+_PROXY)|GO[A-Z]+|PYTHON\w+|HONEYDUE_REHEARSAL_\w+"
+    r"(?i:\w+_PROXY)|GO[A-Z]+|PYTHON\w+|HONEYDUE_REHEARSAL_\w+|HONEYDUE_NO_SCAN"
 )
 
 
