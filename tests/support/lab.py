@@ -253,7 +253,7 @@ def _make_program(folder: Path) -> None:
     program = (REPOSITORY / "__main__.py").read_text()
     for pattern, replacement in (
         (r"(?s)    history.save_infrastructure.*?\ndef main", f"    {LAST_LINE}\n\ndef main"),
-        (r"(?s)    images = Images\(.*?\n    \)\n", ""),
+        (r"    images = Images\(.*\n", ""),
         (r"    history = .*\n", ""),
         (r"stages.hold\(Stage.INFRASTRUCTURE\)", "None"),
         (r"        declared.resources.warn_of_foreign.*\n.*stages.start.*\n", ""),

@@ -150,7 +150,7 @@ def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
     )
     assert reaches("admin", "api", 4434, change)
     assert not reaches("worker", "api", 4434, change)
-    build = recording.named("release").inputs["create"]
+    build = recording.named("release").inputs["environment"]["BUILD_REQUEST"]
     assert '"context": "web", "dockerfile": "web/Dockerfile"' in build
 
 
