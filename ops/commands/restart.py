@@ -14,7 +14,7 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.errors import OpsError
 from honeydue.release.workloads import rollout
-from ops.cluster.lock import acquire_lock, break_locks
+from ops import frame
 from ops.options import BreakLock, StackOption
 from ops.runner import Commands
 from ops.terminal import say, waiting
@@ -34,8 +34,8 @@ def restart(
     The image and the settings do not change. A singleton is down until its new pod has started.
     """
     cluster = stack.connect()
-    break_locks(stack, force=break_lock)
-    with acquire_lock(stack, f"restart {service}"):
+    frame.require_no_running_command(stack, break_lock=break_lock)
+    with frame.locked(stack, f"restart {service}"):
         _require_restartable(cluster, service)
         _start_rollout(cluster, service)
         stack.changes.append(service)
