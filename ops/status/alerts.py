@@ -20,24 +20,24 @@ from honeydue.config.changes import ALERTS, value
 from honeydue.config.models.alerts import SAFEGUARDS, is_configured, unconfigured_warnings
 from honeydue.diagnostics.diagnosis import Fact, Finding
 from honeydue.local.durations import ago
-from ops.status.snapshot import Snapshot
+from ops.status.readings import Readings
 
 _STALE: Final = timedelta(minutes=3)
 
 
-def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
+def check(readings: Readings) -> Iterator[Fact | Finding]:
     """Report whether alerts and backups are configured and deployed, and whether alerts work.
 
     Once backups are deployed, ops/vendors/backups.py reports their status instead.
     """
-    written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
+    written, applied = readings.stack.settings.written(), readings.history.infrastructure
     yield from map(Finding.of, unconfigured_warnings(written))
     for name, (path, consequence) in SAFEGUARDS.items():
-        if not snapshot.has_state:
+        if not readings.has_state:
             yield Fact(name, "unknown")
         elif is_configured(applied, path):
             if path == ALERTS:
-                yield from _heartbeat(snapshot, snapshot.cluster)
+                yield from _heartbeat(readings, readings.cluster)
         elif is_configured(written, path) and not applied:  # The state may be lost.
             yield Fact(name, "configured")
         elif is_configured(written, path):
@@ -48,11 +48,11 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             yield Fact(name, "not configured" if value(written, path) is None else "off")
 
 
-def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | Finding]:
+def _heartbeat(readings: Readings, cluster: Cluster | None) -> Iterator[Fact | Finding]:
     if not cluster:
         yield Fact("alerts", "on, but the heartbeat pod could not be checked")
         return
-    last, undelivered = _last_round(snapshot, cluster)
+    last, undelivered = _last_round(readings, cluster)
     if not last or datetime.now(UTC) - last > _STALE:
         yield Fact("alerts", "on, but the heartbeat pod is not running")
         fix = suggest.kubectl("describe pods", HEARTBEAT)
@@ -67,14 +67,14 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
         yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
 
 
-def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
+def _last_round(readings: Readings, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
     """Return when the heartbeat pod last checked the cluster, and its failed pings by severity.
 
     After each round of checks, the pod pings one Healthchecks URL per alert severity, and logs the
     pings that it could not deliver. If the pod has not logged a round yet, the returned time is its
     creation time. If there is no such pod, the time is None.
     """
-    pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
+    pods = [pod for pod in readings.objects.pods if namespace_of(pod) == HEARTBEAT]
     active = [pod for pod in pods if not is_terminating(pod)]
     if not active:
         return None, {}

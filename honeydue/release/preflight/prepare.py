@@ -21,10 +21,11 @@ from honeydue.config.operation import Deploy, Operation
 from honeydue.production.hetzner.server_plan import ServerPlan, plan_servers, require_usable_cluster
 from honeydue.release.history.origin import Origin
 from honeydue.release.history.store import read_history
+from honeydue.release.planning.inputs import ProductionState, StackFile
 from honeydue.release.planning.plan import Plan
-from honeydue.release.planning.planners import Inputs, make_plan
+from honeydue.release.planning.planners import make_plan
 from honeydue.release.preflight import move_state
-from honeydue.release.preflight.inspection import Inspection, cluster_of, inspect_cluster
+from honeydue.release.preflight.live_cluster import cluster_of, read_production
 from honeydue.release.preflight.replacement import refuse_a_rename, refuse_a_taint
 from honeydue.release.workloads import rollout
 
@@ -34,20 +35,18 @@ class RunRequest:
     """What `ops` passes to the program. The defaults are those of plain `pulumi up`."""
 
     operation: Operation = field(default_factory=Deploy)
-    inspection: Inspection | None = None
+    seen: ProductionState | None = None
     """With this, the program reverts exactly the drift that the operator has seen."""
     state: State | None = None
     """With this, `ops` and the program share one export."""
 
 
 @dataclass(frozen=True)
-class Context:
+class Preflight:
     """What a run has found and decided. The declarations and the steps look up nothing else."""
 
     plan: Plan
-    previous: State
-    """Pulumi's state before this run."""
-    inspection: Inspection
+    production: ProductionState
     servers: ServerPlan
     move: move_state.MoveState
 
@@ -58,10 +57,12 @@ class Context:
 
     @property
     def new_hosts(self) -> set[str]:
-        return self.hosts - {record["name"] for record in self.previous.of_type(":DnsRecord")}
+        return self.hosts - {
+            record["name"] for record in self.production.pulumi.of_type(":DnsRecord")
+        }
 
 
-def prepare(request: RunRequest) -> Context:
+def prepare(request: RunRequest) -> Preflight:
     """Read the state, the cluster and the settings, and plan. Raises OpsError to refuse the run."""
     stack, project = pulumi.get_stack(), Path.cwd()
     hide_abandoned_program()
@@ -71,20 +72,16 @@ def prepare(request: RunRequest) -> Context:
 
     previous = request.state or state.read()
     refuse_a_taint(previous.resources)
-    inspection = inspect_cluster(previous, request.inspection)
-    inputs = Inputs(
+    production = read_production(previous, read_history(previous.resources), request.seen)
+    file = StackFile(
         stack=stack,
         project=project,
         origin=Origin.of(project),
-        previous=previous,
-        history=inspection.applied_to(read_history(previous.resources)),
         written=stack_file.written(_file_of(stack)),
-        read_file=lambda: parsing.decoded(all_config()),
-        load_settings=load_settings,
-        drifts=inspection.drifts,
-        unavailable=inspection.unavailable,
+        decrypt=lambda: parsing.decoded(all_config()),
+        validate=load_settings,
     )
-    plan = make_plan(inputs, request.operation)
+    plan = make_plan(production, file, request.operation)
 
     settings = plan.settings
     refuse_a_rename(previous.resources, stack, settings.config)
@@ -95,9 +92,9 @@ def prepare(request: RunRequest) -> Context:
         is_frozen=not plan.uses_vendors,
     )
     require_usable_cluster(settings.cluster, servers)
-    if inspection.has_dead_nodes and not plan.is_urgent and (cluster := cluster_of(previous)):
+    if production.has_dead_nodes and not plan.is_urgent and (cluster := cluster_of(previous)):
         rollout.require_replaceable(cluster, *plan.diff.restarts)
-    return Context(plan, previous, inspection, servers, move_state.read(settings, previous))
+    return Preflight(plan, production, servers, move_state.read(settings, previous))
 
 
 def _name_the_stack_in_advice(stack: str) -> None:

@@ -3,64 +3,21 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import replace
 
 import pulumi
 from lightkube.resources.apps_v1 import Deployment
-from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
-from honeydue.clients.kubernetes.objects import filled, is_true, name_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
-from honeydue.release.drift import detection, revert
+from honeydue.release.drift import detection
 from honeydue.release.history.history import History
+from honeydue.release.planning.inputs import ProductionState
 from honeydue.release.workloads import rollout
-
-
-@dataclass(frozen=True)
-class Inspection:
-    """What the Kubernetes cluster looked like when this Pulumi run started."""
-
-    drifts: Sequence[detection.Drift] = ()
-    unavailable: Collection[str] = ()
-    """The Deployments without an available pod."""
-    generations: revert.Generations = field(default_factory=dict)
-    node_readiness: Mapping[str, bool] | None = None
-    newest_revision: int = 0
-    is_complete: bool = True
-    """False if the cluster was unreachable."""
-
-    @staticmethod
-    def of(cluster: Cluster, state: State) -> Inspection:
-        """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
-        with ThreadPoolExecutor(2) as pool:
-            nodes = pool.submit(cluster.all, Node)
-            workloads = revert.workloads(cluster)
-        generations = revert.generations(workloads)
-        deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
-        down = [
-            name_of(deployment)
-            for deployment in deployments
-            if not filled(deployment.status).availableReplicas
-        ]
-        readiness = {name_of(node): is_true(node, "Ready") for node in nodes.result()}
-        drifts = detection.compare(cluster, state.objects)
-        newest = rollout.newest_revision(deployments)
-        return Inspection(drifts, down, generations, readiness, newest)
-
-    @property
-    def has_dead_nodes(self) -> bool:
-        return not all((self.node_readiness or {}).values())
-
-    def applied_to(self, history: History) -> History:
-        """Return the release history, with what only the cluster knows about its deploys."""
-        return history.model_copy(update={"newest_in_cluster": self.newest_revision})
 
 
 def cluster_of(previous: State) -> Cluster | None:
@@ -70,30 +27,35 @@ def cluster_of(previous: State) -> Cluster | None:
     return None
 
 
-def inspect_cluster(previous: State, known: Inspection | None) -> Inspection:
-    """Compare the live cluster with Pulumi's state to find drift, unless that is already `known`.
+def read_production(
+    state: State, history: History, seen: ProductionState | None
+) -> ProductionState:
+    """Compare the live cluster with Pulumi's state, unless `ops` has already `seen` it.
 
     Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
     """
-    if not (cluster := cluster_of(previous)):
-        return Inspection()
+    if not (cluster := cluster_of(state)):
+        return ProductionState(state, history)
     try:
         if not operation.is_set(operation.IGNORE_LOCK):
             _respect_lock(cluster)
-        return known or Inspection.of(cluster, previous)
+        if seen and seen.includes_the_cluster:
+            history = history.with_newest_in_cluster(seen.history.newest_in_cluster)
+            return replace(seen, pulumi=state, history=history)
+        return ProductionState.read(cluster, state, history)
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the Pulumi state: {error.what}\n"
             f"  fix: if this machine has a new IP address: {suggest.ops('allow-ip')}; otherwise: "
             f"{suggest.ops('status')}"
         )
-        return Inspection(is_complete=False)
+        return ProductionState(state, history, was_unreachable=True)
 
 
 def require_current_state(cluster: Cluster, history: History) -> None:
     """Raise OpsError if Pulumi's state is stale, and the plan could not show that."""
     newest = rollout.newest_revision(cluster.all(Deployment))
-    if Inspection(newest_revision=newest).applied_to(history).is_stale and not history.is_stale:
+    if history.with_newest_in_cluster(newest).is_stale and not history.is_stale:
         raise OpsError("Pulumi's state is stale. No service was changed", suggest.ops("status"))
 
 

@@ -1,4 +1,4 @@
-"""The state of production at one moment, shared by all checks of `ops status`."""
+"""What `ops status` reads from each of its sources, once for all checks."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ from honeydue.errors import OpsError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
-from honeydue.release.preflight.inspection import Inspection
 from honeydue.release.verification import smoke_test
 from honeydue.release.verification.expectations import required_logins
 from honeydue.release.workloads import rollout
@@ -45,7 +44,7 @@ class Source(Enum):
 
 
 @dataclass
-class Snapshot:
+class Readings:
     """The data from Pulumi, the cluster and Hetzner that the checks of `ops status` examine.
 
     If a source cannot be read, its fields stay empty, and the error is stored in `errors`.
@@ -88,51 +87,50 @@ class Snapshot:
             self.errors[source] = error
 
 
-def take_snapshot(stack: Stack) -> Snapshot:
+def take_readings(stack: Stack) -> Readings:
     """Query Pulumi, the cluster, Hetzner and the public URLs concurrently."""
-    snapshot = Snapshot(stack)
+    readings = Readings(stack)
     with ThreadPoolExecutor() as pool:
-        with snapshot.reading(Source.STATE):
+        with readings.reading(Source.STATE):
             history = pool.submit(stack.backend.updates, 10)
-            snapshot.state = stack.backend.state()
-            snapshot.has_state = True
-            snapshot.updates = history.result()
+            readings.state = stack.backend.state()
+            readings.has_state = True
+            readings.updates = history.result()
         url_results = pool.submit(
             smoke_test.check_urls,
-            snapshot.services,
-            snapshot.history.login_header,
-            required_logins=required_logins(snapshot.history),
+            readings.services,
+            readings.history.login_header,
+            required_logins=required_logins(readings.history),
         )
-        if snapshot.has_state:
-            snapshot.survey = take_survey(stack)
-            if snapshot.survey.hetzner_error:
-                snapshot.errors[Source.HETZNER] = snapshot.survey.hetzner_error
-            with snapshot.reading(Source.CLUSTER):
-                _read_cluster(snapshot, stack.connect())
-        snapshot.url_results = url_results.result()
-    return snapshot
+        if readings.has_state:
+            readings.survey = take_survey(stack)
+            if readings.survey.hetzner_error:
+                readings.errors[Source.HETZNER] = readings.survey.hetzner_error
+            with readings.reading(Source.CLUSTER):
+                _read_cluster(readings, stack.connect())
+        readings.url_results = url_results.result()
+    return readings
 
 
-def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
-    if snapshot.survey.cluster_error:
-        raise snapshot.survey.cluster_error
+def _read_cluster(readings: Readings, cluster: Cluster) -> None:
+    if readings.survey.cluster_error:
+        raise readings.survey.cluster_error
     missing = {
         name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
-        for name in snapshot.stack.outputs()["nodes"]
+        for name in readings.stack.outputs()["nodes"]
     }
-    snapshot.nodes = list({**missing, **snapshot.survey.nodes}.values())
-    snapshot.objects = _read_objects(cluster)
-    own = list(filter(in_app_namespace, snapshot.objects.deployments))
-    inspection = Inspection(newest_revision=rollout.newest_revision(own))
-    snapshot.history = inspection.applied_to(snapshot.history)
-    snapshot.operation = current(cluster)
+    readings.nodes = list({**missing, **readings.survey.nodes}.values())
+    readings.objects = _read_objects(cluster)
+    own = list(filter(in_app_namespace, readings.objects.deployments))
+    readings.history = readings.history.with_newest_in_cluster(rollout.newest_revision(own))
+    readings.operation = current(cluster)
     try:
-        snapshot.maintenance = unfinished(cluster)
+        readings.maintenance = unfinished(cluster)
     except ForgedPlanError as error:
-        snapshot.forged = error
-    snapshot.cluster = cluster
-    with snapshot.reading(Source.DRIFT):
-        snapshot.drifts = detection.compare(cluster, snapshot.state.objects)
+        readings.forged = error
+    readings.cluster = cluster
+    with readings.reading(Source.DRIFT):
+        readings.drifts = detection.compare(cluster, readings.state.objects)
 
 
 def _read_objects(cluster: Cluster) -> Objects:

@@ -1,0 +1,79 @@
+"""The two things that a planner compares: production as it is, and the operator's stack file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Node
+
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import filled, is_true, name_of
+from honeydue.clients.pulumi.state import State
+from honeydue.config.changes import Config
+from honeydue.config.models.settings import Settings
+from honeydue.release.drift import detection, revert
+from honeydue.release.history.history import History
+from honeydue.release.history.origin import Origin
+from honeydue.release.workloads import rollout
+
+
+@dataclass(frozen=True)
+class ProductionState:
+    """Production before a run: what Pulumi has recorded, and how the live cluster differs."""
+
+    pulumi: State
+    history: History
+
+    drifts: Sequence[detection.Drift] = ()
+    unavailable: Collection[str] = ()
+    """The Deployments without an available pod."""
+    generations: revert.Generations = field(default_factory=dict)
+    node_readiness: Mapping[str, bool] | None = None
+    """None if there is no cluster, or it was unreachable."""
+    was_unreachable: bool = False
+
+    @staticmethod
+    def read(cluster: Cluster, state: State, history: History) -> ProductionState:
+        """Compare the cluster with the resources in Pulumi's state. Raises OpsError."""
+        with ThreadPoolExecutor(2) as pool:
+            nodes = pool.submit(cluster.all, Node)
+            workloads = revert.workloads(cluster)
+        deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
+        return ProductionState(
+            state,
+            history.with_newest_in_cluster(rollout.newest_revision(deployments)),
+            drifts=detection.compare(cluster, state.objects),
+            unavailable=[
+                name_of(deployment)
+                for deployment in deployments
+                if not filled(deployment.status).availableReplicas
+            ],
+            generations=revert.generations(workloads),
+            node_readiness={name_of(node): is_true(node, "Ready") for node in nodes.result()},
+        )
+
+    @property
+    def includes_the_cluster(self) -> bool:
+        return self.node_readiness is not None
+
+    @property
+    def has_dead_nodes(self) -> bool:
+        return not all((self.node_readiness or {}).values())
+
+
+@dataclass(frozen=True, kw_only=True)
+class StackFile:
+    """A stack's file, and the clone that it is in."""
+
+    stack: str
+    project: Path
+    origin: Origin
+    written: Config
+    """Its contents, with the secrets encrypted."""
+    decrypt: Callable[[], Config]
+    """A rollback calls neither this nor `validate`, so a broken file cannot block one."""
+    validate: Callable[[], Settings]
