@@ -18,6 +18,6 @@ jobs:
             --header "Authorization: token $TOKEN" --header "Content-Type: application/json" \
             "$GITHUB_SERVER_URL/api/v1/repos/$INFRASTRUCTURE/actions/workflows/deploy.yaml/dispatches" \
             --data @- <<EOF
-          {"ref": "main", "inputs": {"commit": "$GITHUB_SHA", "service": "$SERVICE", "allow_danger": "false", "no_scan": "false"}}
+          {"ref": "main", "inputs": {"commit": "$GITHUB_SHA", "service": "$SERVICE", "allow_danger": "false", "no_scan": "false", "break_lock": "false"}}
           EOF
           echo "The deploy has been requested: $GITHUB_SERVER_URL/$INFRASTRUCTURE/actions"

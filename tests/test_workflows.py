@@ -106,7 +106,8 @@ def test_a_tag_fills_in_our_form_and_accepts_no_danger(tmp_path: Path) -> None:
     sent = json.loads((tmp_path / "sent").read_text())
     assert sent["ref"] == "main"
     assert sent["inputs"].keys() == ours[True]["workflow_dispatch"]["inputs"].keys()
-    assert (sent["inputs"]["commit"], sent["inputs"]["allow_danger"]) == ("237c6b8", "false")
+    assert sent["inputs"]["commit"] == "237c6b8"
+    assert sent["inputs"]["allow_danger"] == sent["inputs"]["break_lock"] == "false"
 
 
 def run_step(script: str, folder: Path, variables: dict[str, str]) -> int:
@@ -133,19 +134,20 @@ def test_a_job_fails_and_caches_nothing_unless_pulumi_was_installed(
 
 
 @pytest.mark.parametrize(
-    ("event", "consent", "flags"),
+    ("event", "selected", "flags"),
     [
         ("push", "", {"--dry-run"}),
-        ("workflow_dispatch", "false", {"--yes"}),
-        ("workflow_dispatch", "true", {"--yes", "--allow-danger"}),
+        ("workflow_dispatch", "", {"--yes"}),
+        ("workflow_dispatch", "allow_danger", {"--yes", "--allow-danger"}),
+        ("workflow_dispatch", "break_lock", {"--yes", "--break-lock"}),
     ],
 )
 def test_a_push_only_previews_and_the_button_deploys(
-    tmp_path: Path, event: str, consent: str, flags: set[str]
+    tmp_path: Path, event: str, selected: str, flags: set[str]
 ) -> None:
     workflow = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
-    (script,) = (
-        step["run"]
+    (step,) = (
+        step
         for step in workflow["jobs"]["deploy"]["steps"]
         if "run" in step and "github.event_name == 'workflow_dispatch'" not in step.get("if", "")
     )
@@ -158,8 +160,11 @@ def test_a_push_only_previews_and_the_button_deploys(
         esac""",
         python=f'if [ "$1" = -m ]; then echo "$@" >> ran; else exec {sys.executable} -S "$@"; fi',
     )
-    variables = {"PATH": path, "GITHUB_EVENT_NAME": event, "ALLOW_DANGER": consent}
-    assert run_step(script, tmp_path, variables) == 0
+    variables = {"PATH": path, "GITHUB_EVENT_NAME": event}
+    for name, expression in step["env"].items():
+        if event != "push" and expression.endswith(("allow_danger }}", "break_lock }}")):
+            variables[name] = json.dumps(expression == f"${{{{ inputs.{selected} }}}}")
+    assert run_step(step["run"], tmp_path, variables) == 0
     (command,) = (tmp_path / "ran").read_text().splitlines()
     assert command.startswith("-m ops deploy 237c6b8 ")
-    assert set(command.split()) & {"--dry-run", "--yes", "--allow-danger"} == flags
+    assert set(command.split()[4:]) - {"--service="} == flags

@@ -20,6 +20,12 @@ on:
         description: Skip the vulnerability scan
         type: boolean
         default: false
+      break_lock:
+        description: >-
+          Break the lock of a cancelled or killed run (--break-lock). First check that no deploy is
+          running, on any machine
+        type: boolean
+        default: false
 
 # Needs Gitea 1.26. A new run replaces a waiting one, so previews have a group of their own.
 concurrency:
@@ -66,6 +72,7 @@ jobs:
           SERVICE: ${{ inputs.service }}
           HONEYDUE_NO_SCAN: ${{ inputs.no_scan }}
           ALLOW_DANGER: ${{ inputs.allow_danger }}
+          BREAK_LOCK: ${{ inputs.break_lock }}
         run: |
           clone() {
             git clone --quiet "$1" "$2"
@@ -83,13 +90,13 @@ jobs:
           setting=honeydue:release
           if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
           COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
+          flags=(--service="$SERVICE" --yes)
+          if [ "$ALLOW_DANGER" = true ]; then flags+=(--allow-danger); fi
+          if [ "$BREAK_LOCK" = true ]; then flags+=(--break-lock); fi
+          if [ "$GITHUB_EVENT_NAME" = push ]; then flags=(--dry-run); fi
           exec < /dev/null # Some runners attach a terminal, where a prompt would wait forever.
           # With `exec`, Cancel stops the deploy even on a runner that kills only the shell.
-          case "$GITHUB_EVENT_NAME,$ALLOW_DANGER" in
-            push,*) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
-            *,true) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes --allow-danger ;;
-            *) exec python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
-          esac
+          exec python -m ops deploy ${COMMIT:+"$COMMIT"} "${flags[@]}"
       - name: commit the settings
         # The next `pulumi up` reads the deployed commit from the settings.
         if: always() && github.event_name == 'workflow_dispatch'
