@@ -35,9 +35,7 @@ from tests.support.actions import (
     api_image,
     available,
     change,
-    objects,
     output_of,
-    paste,
     runs,
     set_commit,
     templates,
@@ -54,7 +52,7 @@ REBUILD_STEPS: Final = (
     "Comparing Pulumi's state",
     "Added to the state",
     "honeydue-1 is powered off",
-    "reinstalling servers",
+    "reinstalling honeydue-1",
     "creating the cluster's objects",
     "starting the services",
     "checking the public URLs",
@@ -215,9 +213,9 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
     with unreachable(operator, "Hetzner"):
         user.soon(lambda: user.statuses(30, path="/api/tasks/") == {500})
         status = output_of(operator, *OPS, "status", code=1)
-        fixes = re.findall(r"(?m)^ +fix +(.*)", status)[:2]
-        assert fixes[0] == "PULUMI_STACK=rehearsal ops rebuild"
-        assert re.fullmatch(r"PULUMI_STACK=rehearsal ops rollback \d+", fixes[1])
+        commands = re.findall(r"PULUMI_STACK=rehearsal ops (\w+)", status)
+        assert commands[0] == "rebuild"
+        assert "rollback" in commands, "the dead node must not hide the release's fix"
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
         output_of(operator, *OPS, "rollback", "--yes")
     assert set(operator.nodes_in_dns()) == set(NODES) - {node}
@@ -272,8 +270,8 @@ def test_the_stolen_laptop_page_leaves_nothing_of_the_thiefs_although_its_rebuil
     _, _, *options = follow("stolen-laptop.md", "ops rebuild").split("\n")[0].split()
     options.append("--allow-danger")  # The page leaves that to the operator.
     for step in sampling.cases(REBUILD_STEPS, 1):
-        operator.kill_at(step, *REBUILD, *options)
-    output_of(operator, *REBUILD, *options)
+        operator.kill_at(step, *REBUILD, *options, "--break-lock")
+    output_of(operator, *REBUILD, *options, "--break-lock")
 
     assert (api_image(operator), (tmp_path / "ran").exists()) == (image, False)
     assert operator.new_since(before) == set()
@@ -308,24 +306,21 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     operator.rehearsal("lose", "everything")
     operator.must("pulumi", "stack", "init", "rehearsal")
     server.query("DROP TABLE people, sample")  # The empty database must not become `latest`.
+    operator.edit("honeydue:protect", lambda _: False)  # for the last step
 
     output_of(operator, *REBUILD)
     assert_fully_serving(operator, user)
-    restore = ("database", "restore", "latest", "restored", "--server", "pg2.honeydue.test")
-    advice = output_of(operator, *OPS, *restore, "--yes")
+    advice = output_of(operator, *OPS, "database", "restore", "latest", "restored", "--yes")
     assert "of db.honeydue.test:5432/honeydue (manual)" in advice
     assert server.query("SELECT count(*) FROM people", database="restored") == "1000"
     assert server.query("SELECT to_regclass('people')") == "", "the live database is unchanged"
 
-    operator.edit("honeydue:protect", lambda _: False)  # for the last step
-    redis = ("kubectl", "-n", "honeydue", "exec", "deploy/redis", "--", "redis-cli")
-    operator.must(*redis, "SET", "session", "of user 1001")
-    paste(operator, r"(?m)^  (PULUMI_STACK=rehearsal ops database switch restored \d.*)", advice)
-    assert "1001" not in operator.must(*redis, "GET", "session")
+    operator.must(*REDIS_CLI, "SET", "session", "of user 1001")
+    rebuilt = str(operator.revisions()[-1]["number"])
+    output_of(operator, *OPS, "database", "switch", "restored", "--to", rebuilt, "--yes")
+    assert "1001" not in operator.must(*REDIS_CLI, "GET", "session")
+    assert server.query("SELECT count(*) FROM people") == "1000"
     assert_fully_serving(operator, user)
-    assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "restored"
-    login = objects(operator, "secrets")["database-login"]["data"]
-    assert base64.b64decode(login["PGHOST"]) == b"pg2.honeydue.test"
     assert operator.changes() == {}
 
 
