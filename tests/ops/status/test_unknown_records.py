@@ -27,4 +27,4 @@ def test_an_edited_address_in_our_own_record_is_reported(prod: FakeProduction) -
     faults.edited_record(prod)
     (found,) = (found for found in prod.findings() if "192.0.2.66" in found["cause"])
     assert found["critical"]
-    assert found["fix"] == "ops repair"
+    assert found["fix"] == "to revert manual changes: ops repair"
