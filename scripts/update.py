@@ -44,6 +44,7 @@ def update_packages() -> None:
     before = pinned(LOCKS[-1])
     texts = [file.read_text() for file in REQUIREMENTS]
     wanted = re.sub(r"(?m)^-r .*", "", "".join(texts))
+    wanted = re.sub(r"==(20\d\d\.)", r">=\1", wanted)  # A year, as in certifi, is no major version.
     wanted = re.sub(r"==(\d+\.\d+)[\w.]*", r"~=\1", wanted)  # keep the major version
     lock("-", "--upgrade", output=LOCKS[-1], given=wanted)
     after = pinned(LOCKS[-1])

@@ -8,6 +8,7 @@ import os
 import re
 import runpy
 import subprocess
+import zipfile
 from pathlib import Path
 
 import httpx
@@ -114,3 +115,31 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
     before = {tmp_path / name: text for name, text in files.items()}  # none of it is committed
     subprocess.run(update["undo"](before).split(), cwd=tmp_path, check=True)
     assert {file: file.read_text() for file in before} == before
+
+
+def test_make_update_keeps_a_major_version_but_not_a_year(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    published = {"certifi": ["2026.10.19", "2027.2.1"], "semver": ["3.2.2", "3.3.0", "4.0.0"]}
+    for package, versions in published.items():
+        for version in versions:
+            about = f"Metadata-Version: 2.1\nName: {package}\nVersion: {version}\n"
+            with zipfile.ZipFile(tmp_path / f"{package}-{version}-py3-none-any.whl", "w") as wheel:
+                for name, text in (("METADATA", about), ("WHEEL", ""), ("RECORD", "")):
+                    wheel.writestr(f"{package}-{version}.dist-info/{name}", text)
+    files = {
+        "uv.toml": f'no-index = true\nno-cache = true\nfind-links = ["{tmp_path}"]\n',
+        "scripts/update.py": (REPOSITORY / "scripts/update.py").read_text(),
+        "requirements.txt": "certifi==2026.10.19\nsemver==3.2.2\n",
+        "ops/requirements.txt": "-r ../requirements.txt\n",
+        "rehearsal/requirements.txt": "-r ../ops/requirements.txt\n",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    monkeypatch.setenv("UV_CONFIG_FILE", str(tmp_path / "uv.toml"))
+
+    runpy.run_path(str(tmp_path / "scripts/update.py"))["update_packages"]()
+
+    assert (tmp_path / "requirements.txt").read_text() == "certifi==2027.2.1\nsemver==3.3.0\n"
+    assert "certifi==2027.2.1" in (tmp_path / "ops/requirements.lock").read_text()
