@@ -47,8 +47,14 @@ class BuildError(OpsError):
 
 
 def shortened(line: str, width: int = WIDTH) -> str:
-    """Return a line of a tool's output that is safe to print. Mask its secrets first."""
-    return sanitize(line[:width]) + (" …" if len(line) > width else "")
+    """Return a line of a tool's output that is safe to print. Mask its secrets first.
+
+    A long line loses its middle, because Go programs such as Docker put the cause of an error last.
+    """
+    if len(line) <= width:
+        return sanitize(line)
+    half = width // 2
+    return f"{sanitize(line[:half])} … {sanitize(line[-half:])}"
 
 
 def report(line: str) -> None:
