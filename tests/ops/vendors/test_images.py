@@ -18,6 +18,7 @@ from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.fake import FakeRegistry
 from tests.support.fake_cluster import FakeCluster
+from tests.support.fake_production import FakeProduction
 from tests.support.releases import FIRST, after, settings_of
 
 CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
@@ -105,3 +106,14 @@ def test_prune_deletes_nothing_with_a_short_history(folder: Path) -> None:
     push(folder, *(f"{number:07}" for number in range(50)))
     prune(["0000049", "0000048"], "0000049")
     assert len(list((folder / "honeydue-api").iterdir())) == 50
+
+
+def test_status_finds_a_lost_image_in_the_rehearsals_registry_whose_address_has_a_scheme(
+    prod: FakeProduction,
+) -> None:
+    prod.network.apps["127.0.0.1"] = FakeRegistry(prod.registry).wsgi_app
+    prod.edit({"docker:registryAuth[0].address": "http://127.0.0.1:5443"})
+    image = f"127.0.0.1:5443/admin/honeydue-api@{digest('2')}"
+    live = cluster()
+    live.others["deployments/api"] = {"spec": {"containers": [{"image": image}]}}
+    assert images.lost_in_use(prod.stack, live) == [image]
