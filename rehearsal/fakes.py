@@ -25,7 +25,7 @@ from rehearsal.environment import variables
 from rehearsal.home import HAS_THE_MOVE, REPOSITORY, Home, RehearsalError
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
-from rehearsal.registry.fake import FakeRegistry
+from rehearsal.registry.fake import TOKENS, FakeRegistry
 from rehearsal.registry.service import Forge
 from rehearsal.serve import READY, REGISTRY_PORT, RUNS, Place, place, read, serving, write
 from rehearsal.tools.binaries import SERVERS
@@ -72,8 +72,8 @@ def serve(home: Home) -> None:
             running.callback(Listener(app, port=port).start().stop)
         host, _, port_of_images = at.images.partition(":")
         is_gitea = "original" not in read(home)
-        registry = FakeRegistry(images.fake_registry(home), takes_passwords=is_gitea).wsgi_app
-        running.callback(Listener(registry, host, int(port_of_images)).start().stop)
+        registry = FakeRegistry(images.fake_registry(home), TOKENS, takes_passwords=is_gitea)
+        running.callback(Listener(registry.wsgi_app, host, int(port_of_images)).start().stop)
         store = cloudflare.app.store
         routing = Routing(home, port=at.edge, block=at.block, store=store, cluster=cluster)
         running.callback(routing.stop)

@@ -8,34 +8,40 @@ docker provider requires a daemon even to read from a registry.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from werkzeug.wrappers import Request, Response
 
-from rehearsal.registry.gitea import PULL_TOKEN
+from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN
 
 if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
-
-def _rights(request: Request) -> str:
-    login = request.authorization
-    if not login or login.type != "basic":
-        return "anonymous"
-    return "pull" if login.password == PULL_TOKEN else "push"
+TOKENS: Final = {PULL_TOKEN: "pull", PASSWORD: "push"}
+"""The tokens in Pulumi.rehearsal.yaml, and what each may do."""
 
 
 class FakeRegistry:
     """Implements the subset of the OCI distribution API that the Pulumi program uses."""
 
-    def __init__(self, folder: Path, *, takes_passwords: bool = False) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        tokens: Mapping[str, str] | None = None,
+        *,
+        takes_passwords: bool = False,
+    ) -> None:
         """Serve the image digests that are stored in `folder`.
+
+        `tokens` maps each valid token to "pull" or "push". Without it, any token may push, except
+        the rehearsal's pull token.
 
         Like most registries, require a bearer token by default. With `takes_passwords`, also accept
         basic auth, as Gitea does.
         """
+        self._tokens = tokens
         self._takes_passwords = takes_passwords
         self._folder = folder
 
@@ -47,11 +53,15 @@ class FakeRegistry:
             return Response("OK")
         login = request.authorization
         if request.path == "/token":
-            return Response(json.dumps({"token": _rights(request)}))
+            rights = self._rights_of(str(login.password)) if login else "anonymous"
+            return Response(json.dumps({"token": rights})) if rights else Response(status=401)
         if login and login.token == "anonymous" and self._is_public(request):
             return Response()
         enough = ("pull", "push") if request.method in ("GET", "HEAD") else ("push",)
-        if not login or (login.token not in enough and not self._takes_passwords):
+        granted = login.token if login else None
+        if login and login.type == "basic" and self._takes_passwords:
+            granted = self._rights_of(str(login.password))
+        if granted not in enough:
             challenge = f'Bearer realm="{request.host_url}token",service="rehearsal"'
             return Response(status=401, headers={"WWW-Authenticate": challenge})
         match request.path.split("/")[1:]:
@@ -70,6 +80,12 @@ class FakeRegistry:
                 if matching:
                     return Response(headers={"Docker-Content-Digest": tags[matching[0]]})
         return Response(status=404)
+
+    def _rights_of(self, token: str) -> str:
+        """Return "pull" or "push", or "" for an invalid token."""
+        if self._tokens is None:
+            return TOKENS.get(token, "push")
+        return self._tokens.get(token, "")
 
     def _is_public(self, request: Request) -> bool:
         """Return whether this is a HEAD request, by digest, for an image never pushed here.

@@ -2,36 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
 from honeydue import suggest
-from honeydue.clients.cloudflare import CONSOLE, Cloudflare, stack_of_record
+from honeydue.clients.cloudflare import CONSOLE, Record, is_ours, node_of_record, stack_of_record
 from honeydue.errors import OpsError
 
 
-def refuse_shared_hosts(cloudflare: Cloudflare, stack: str, hosts: Collection[str]) -> None:
+class Owner(NamedTuple):
+    """The creator of a DNS record. Two products in one zone can both have a stack `prod`."""
+
+    cluster: str
+    stack: str
+
+    @staticmethod
+    def of(record: Record) -> Owner | None:
+        """Return None if no stack of this program has created the record."""
+        if not is_ours(record):
+            return None
+        return Owner(node_of_record(record).rpartition("-")[0], stack_of_record(record))
+
+
+def refuse_shared_hosts(
+    records: Iterable[Record], hosts: Collection[str], own: Owner, *, is_new_stack: bool
+) -> None:
     """Raise OpsError if a host already points elsewhere: Cloudflare would split its traffic."""
-    for record in cloudflare.records():
-        if record.name in hosts and stack_of_record(record) != stack:
+    for record in records:
+        owner = Owner.of(record)
+        if record.name not in hosts or owner == own:
+            continue
+        what = f"{record.name} already points to {record.content}"
+        other_host = f"choose another host in Pulumi.{own.stack}.yaml"
+        if owner:
             raise OpsError(
-                f"{record.name} already points to {record.content}",
-                "if that is your existing production, see docs/moving-in.md. Otherwise choose "
-                f"another host, or delete that DNS record at {CONSOLE}",
+                f"{what}, a node of the cluster {owner.cluster} in the stack {owner.stack}",
+                f"{other_host}, or remove the host from that stack. "
+                f"If that stack no longer exists, delete its DNS records at {CONSOLE}",
             )
-
-
-def effects_on_other_hosts(
-    cloudflare: Cloudflare, stack: str, wanted: Mapping[str, object]
-) -> list[str]:
-    """Describe the `wanted` zone settings that will change under hosts outside this stack."""
-    proxied = [record for record in cloudflare.records() if record.proxied]
-    others = sorted({record.name for record in proxied if stack_of_record(record) != stack})
-    return [
-        f"the zone setting {setting} will change from {current} to {value}, also for "
-        f"{', '.join(others)}, whose requests may fail"
-        for setting, value in wanted.items()
-        if others and (current := cloudflare.setting(setting)) != value
-    ]
+        fix = f"{other_host}, or delete that DNS record at {CONSOLE} if nobody uses it"
+        if is_new_stack:
+            fix = (
+                "if that is your live cluster, build this stack beside it (docs/moving-in.md):\n"
+                f"         {suggest.ops('init --from KUBECONFIG')}\n"
+                f"       Otherwise {fix}"
+            )
+        raise OpsError(f"{what}, and this stack would take a part of its traffic", fix)
 
 
 def wrong_mode(ssl: str, mode: str) -> str:

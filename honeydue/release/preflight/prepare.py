@@ -24,7 +24,7 @@ from honeydue.release.history.store import read_history
 from honeydue.release.planning.inputs import ProductionState, StackFile
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.planners import make_plan
-from honeydue.release.preflight import move_state
+from honeydue.release.preflight import hosts, move_state, registry_tokens
 from honeydue.release.preflight.live_cluster import cluster_of, read_production
 from honeydue.release.preflight.replacement import refuse_a_rename, refuse_a_taint
 from honeydue.release.workloads import rollout
@@ -94,7 +94,12 @@ def prepare(request: RunRequest) -> Preflight:
     require_usable_cluster(settings.cluster, servers)
     if production.has_dead_nodes and not plan.is_urgent and (cluster := cluster_of(previous)):
         rollout.require_replaceable(cluster, *plan.diff.restarts)
-    return Preflight(plan, production, servers, move_state.read(settings, previous))
+    preflight = Preflight(plan, production, servers, move_state.read(settings, previous))
+    if plan.uses_vendors:
+        hosts.check_new_hosts(plan, previous, preflight.new_hosts)
+        hosts.warn_of_a_wrong_mode(settings)
+        registry_tokens.check(plan)
+    return preflight
 
 
 def _name_the_stack_in_advice(stack: str) -> None:

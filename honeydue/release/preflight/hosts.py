@@ -1,0 +1,57 @@
+"""Checks at Cloudflare that the stack's hosts can be served, before any server is ordered."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+
+import pulumi
+
+from honeydue import suggest
+from honeydue.clients.cloudflare import CONSOLE, Cloudflare
+from honeydue.clients.pulumi.state import State
+from honeydue.config.models.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.production.cloudflare.check_zone import (
+    Owner,
+    adopting_the_mode,
+    refuse_shared_hosts,
+    wrong_mode,
+)
+from honeydue.release.planning.plan import Plan
+
+
+def check_new_hosts(plan: Plan, previous: State, hosts: Collection[str]) -> None:
+    """Raise OpsError if one of the hosts that will get their first records points elsewhere.
+
+    The stack's other hosts are not checked, so that nobody can block a deploy by adding a record.
+    """
+    if not hosts:
+        return
+    settings = plan.settings
+    token = settings.cloudflare_token.get_secret_value()
+    records = Cloudflare(token, settings.dns.zone_id).records()
+    own = Owner(settings.cluster.name, settings.stack)
+    refuse_shared_hosts(records, hosts, own, is_new_stack=not previous.outputs)
+    if plan.is_urgent:  # A repair and a rebuild adopt the leftovers.
+        return
+    addresses = {record.get("content") for record in previous.of_type(":DnsRecord")}
+    for record in records:
+        if record.name in hosts and record.content not in addresses:
+            pulumi.log.warn(
+                f"{record.name} also points to {record.content}, left over from an interrupted run "
+                f"of this stack\n  fix: {suggest.ops('repair')}; if the record remains, delete it "
+                f"at {CONSOLE}"
+            )
+
+
+def warn_of_a_wrong_mode(settings: Settings) -> None:
+    """Warn if the stack cannot serve a zone that it does not manage, because of its SSL mode."""
+    dns = settings.dns
+    if dns.manage_zone:
+        return
+    token = settings.cloudflare_token.get_secret_value()
+    with suppress(OpsError):
+        mode = Cloudflare(token, dns.zone_id, optional=True).setting("ssl")
+        if problem := wrong_mode(dns.ssl, mode):
+            pulumi.log.warn(f"{problem}\n  fix: {adopting_the_mode(mode)}")

@@ -1,0 +1,60 @@
+"""Tries a changed registry token before the run stores it.
+
+Otherwise a mistake would show only later: in the next build, or when a new node pulls an image.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+
+import pulumi
+
+from honeydue import suggest
+from honeydue.clients import registry
+from honeydue.config import changes
+from honeydue.config.models import services
+from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.errors import OpsError
+from honeydue.release.planning.plan import Plan
+
+
+def check(plan: Plan) -> None:
+    """Raise OpsError if the registry rejects a changed token. Only warn if it is unreachable."""
+    settings = plan.settings
+    if not (reader := registry.read_only_credentials(settings)):
+        return
+    reader = replace(reader, timeout=OPTIONAL_SECONDS)
+    changed = changes.difference(plan.history.infrastructure, settings.config)
+
+    is_new_login = "docker:registryAuth" in changed
+    if is_new_login:
+        setting = "docker:registryAuth[0].password"
+        if _is_rejected(setting, registry.may(reader, "", "read")):
+            raise _rejection(reader, setting, "pull images")
+
+    built = services.built(settings.services)
+    is_new_writer = is_new_login or any(path.startswith("honeydue:registry") for path in changed)
+    if is_new_writer and settings.registry and built:
+        setting = "honeydue:registry.token"
+        writer = replace(reader, token=settings.registry.token.get_secret_value())
+        image = f"{settings.image_prefix}-{built[0].name}".removeprefix(f"{writer.server}/")
+        if _is_rejected(setting, registry.may(writer, image, "write")):
+            error = _rejection(writer, setting, f"push {image}")
+            if not plan.replaces_lost_servers:
+                raise error
+            pulumi.log.warn(str(error))  # Production may be down, and its images usually exist.
+
+
+def _is_rejected(setting: str, is_allowed: bool | None) -> bool:
+    if is_allowed is None:
+        pulumi.log.warn(f"could not check {setting}, because the registry is unreachable")
+    return is_allowed is False
+
+
+def _rejection(credentials: registry.Credentials, setting: str, purpose: str) -> OpsError:
+    command = suggest.pulumi(f"config set --secret --path {shlex.quote(setting)}")
+    return OpsError(
+        f"{credentials.server} rejects {setting}",
+        f"set a token with which {credentials.username} may {purpose}: {command}",
+    )
