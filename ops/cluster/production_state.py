@@ -37,10 +37,7 @@ def read_after_survey(stack: Stack, survey: Survey) -> ProductionState:
 
 
 def read_again(stack: Stack, seen: ProductionState) -> ProductionState:
-    """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed.
-
-    This uses the cached state. `Engine.up` checks that it is still current.
-    """
+    """Inspect the cluster again. Raises StalePlanError if the history or the drift has changed."""
     now = read_production(stack)
     if now.history != seen.history or _drifted_fields(now) != _drifted_fields(seen):
         raise StalePlanError
