@@ -79,9 +79,9 @@ again an hour later. So the ratios mean more than the seconds.
 
 ## The deploy that you run
 
-This is one `ops deploy` of a commit that changes api and worker, with a backup, a canary and 60 s
-of observation, at 3 requests a second. The sample application compiles in seconds, so add the time
-of your own build.
+This is one `ops deploy` of a commit that changes api and worker, with a preview, a backup, a canary
+and 60 s of observation, at 3 requests a second. The sample application compiles in seconds, so add
+the time of your own build.
 
 | phase | wall time |
 |---|---|
@@ -90,9 +90,9 @@ of your own build.
 ## Compared with the manual steps
 
 Both sides do equal work. They build and push api and worker, replace their pods, and wait for them,
-without a backup or verification. From here on, a deploy is `ops deploy --no-verify --no-backup`,
-which skips its preview because only the commit has changed. A rollback is
-`ops rollback --no-verify`, and a preview has nothing to change.
+without a backup or verification. From here on, a deploy is
+`ops deploy --no-verify --no-backup --skip-preview`, since the manual steps have no preview either.
+A rollback is `ops rollback --no-verify`, and a preview has nothing to change.
 
 | operation | wall time | baseline | wall time | ratio |
 |---|---|---|---|---|
@@ -218,9 +218,14 @@ def commit_a_change(operator: Operator) -> None:
     images.commit(Home(operator.home), "Another release")
 
 
+def commit_the_checkout(checkout: Path) -> None:
+    """`--skip-preview` needs git to show that the program has not changed."""
+    git = ("git", "-c", "user.name=bench", "-c", "user.email=bench@honeydue.test")
+    for words in (("init",), ("add", "--all"), ("commit", "--no-gpg-sign", "--message=A copy")):
+        subprocess.run([*git, *words], cwd=checkout, check=True, capture_output=True)
+
+
 def measure_releases(operator: Operator, results: Results) -> None:
-    # `ops deploy` skips its preview only if nothing but commits has changed since the last deploy.
-    # So an untimed deploy applies this setting, and all deploys precede the rollbacks.
     print("Deploying the settings, which is not timed", flush=True)
     operator.edit("honeydue:verifySeconds", lambda _: "60")
     commit_a_change(operator)
@@ -234,17 +239,16 @@ def measure_releases(operator: Operator, results: Results) -> None:
     for _ in range(PAIRS):
         measure_manual_release(operator, results)
         commit_a_change(operator)
-        run = measure_command(operator, results, "a deploy", *DEPLOY, "--no-verify", "--no-backup")
-        assert any("skipped, because only" in line for _, line in run.lines), run.lines
+        skips = ("--no-verify", "--no-backup", "--skip-preview")
+        measure_command(operator, results, "a deploy", *DEPLOY, *skips)
     for _ in range(PAIRS):
         measure_command(operator, results, "a rollback", *ROLLBACK, "--no-verify")
 
 
-def measure_command(operator: Operator, results: Results, operation: str, *command: str) -> Run:
+def measure_command(operator: Operator, results: Results, operation: str, *command: str) -> None:
     run = timed(operator, *command)
     results.add(operation, run)
     results.first_pods[operation].append(seconds_until_first_pod(operator, run.started_at))
-    return run
 
 
 def measure_manual_release(operator: Operator, results: Results) -> None:
@@ -280,6 +284,7 @@ def measure(operator: Operator, folder: Path) -> str:
     print("Starting a new rehearsal", flush=True)
     rehearsed = operator.rehearsal("--images")
     assert rehearsed.code == 0, rehearsed.text
+    commit_the_checkout(operator.checkout)
     results = Results()
     measure_releases(operator, results)
     measure_previews(operator, results, folder / "empty")

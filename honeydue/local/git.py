@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
+from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.local.processes import run
+
+_WITHOUT_STACK_FILES: Final = (".", ":!Pulumi.*.yaml")
 
 
 def describe(project: Path) -> tuple[str, bool | None]:
@@ -17,12 +20,24 @@ def describe(project: Path) -> tuple[str, bool | None]:
     git = ["git", "--no-optional-locks", "-C", str(project)]
     try:
         head = run(*git, "rev-parse", "HEAD")
-        status = run(*git, "status", "--porcelain", "-unormal", "--", ".", ":!Pulumi.*.yaml")
+        status = run(*git, "status", "--porcelain", "-unormal", "--", *_WITHOUT_STACK_FILES)
     except (OpsError, OSError):
         return "", None
     if head.returncode or status.returncode:
         return "", None
     return head.stdout.strip(), bool(status.stdout)
+
+
+def is_unchanged_since(project: Path, commit: str) -> bool:
+    """Return True if git shows that only stack files differ from this commit."""
+    _, uncommitted = describe(project)
+    if not commit or uncommitted is not False:
+        return False
+    revisions = ("--end-of-options", commit, "HEAD")
+    diff = run(
+        "git", "-C", str(project), "diff", "--quiet", *revisions, "--", *_WITHOUT_STACK_FILES
+    )
+    return diff.returncode == 0
 
 
 def fetch_command(folder: str) -> str:
