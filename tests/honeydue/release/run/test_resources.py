@@ -10,7 +10,7 @@ import pytest
 from pulumi_kubernetes.apps import v1 as apps
 
 from honeydue.clients.pulumi.internals import Declaration, amend_all
-from honeydue.clients.pulumi.state import State
+from honeydue.production.stages import Stages
 from honeydue.release.run.resources import Resources
 from tests.support.recording import record
 from tests.support.releases import FIRST, after, edited, scaled
@@ -26,7 +26,7 @@ def test_a_stopped_worker_stays_stopped_unless_the_run_deploys(
     production = replace(after({}), drifts=(replace(scaled("worker", 0), urn=urn),))
 
     def program() -> None:
-        Resources(production.plan(edited(FIRST, edits)), State())
+        Resources(production.plan(edited(FIRST, edits)), Stages())
         for name in ("api", "worker"):
             apps.Deployment(name, spec={"selector": {}, "template": {}})
 
@@ -40,7 +40,7 @@ def test_an_update_that_was_already_live_is_not_reverted_as_drift(is_updated: bo
     urn = f"urn:pulumi:prod::honeydue::pulumi:pulumi:Stack${type_}::worker"
     production = replace(after({}), drifts=(replace(scaled("worker", 0), urn=urn),))
     outputs = {"metadata": {"resourceVersion": "7"}}
-    to_revert: set[str] = set()
+    collected: list[Resources] = []
 
     def update(args: Declaration) -> None:
         for hook in getattr(args.opts.hooks, "before_update", ()):
@@ -48,15 +48,10 @@ def test_an_update_that_was_already_live_is_not_reverted_as_drift(is_updated: bo
 
     def program() -> None:
         plan = production.plan(edited(FIRST, {"release": "bbbbbbb"}))
-        resources = Resources(plan, State([{"urn": urn, "type": type_, "outputs": outputs}]))
+        collected.append(Resources(plan, Stages()))
         if is_updated:
             amend_all(update)
-        worker = apps.Deployment("worker", spec={"selector": {}, "template": {}})
-
-        async def check() -> None:
-            to_revert.update(await resources.untouched([worker], [urn]))
-
-        pulumi.export("checked", pulumi.Output.from_input(check()))
+        apps.Deployment("worker", spec={"selector": {}, "template": {}})
 
     record(program, stack="prod", outputs=lambda _: outputs)
-    assert to_revert == (set() if is_updated else {urn})
+    assert collected[0].written == ({urn} if is_updated else set())
