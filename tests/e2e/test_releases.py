@@ -10,6 +10,7 @@ import re
 from typing import Final
 
 import pytest
+import yaml
 
 from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
@@ -35,6 +36,7 @@ from tests.support.actions import (
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
+from tests.support.shipped import STACKS
 from tests.support.user import User
 
 SECRET: Final = "a-planted-secret"
@@ -58,33 +60,44 @@ def test_the_official_provider_is_used(operator: Operator) -> None:
 
 
 def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> None:
-    """Follow the "You:" steps of CHANGELOG.md."""
+    """Follow the "You:" steps of CHANGELOG.md, after a first attempt that fails."""
 
     def production() -> object:
         records = operator.fake_state("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        return operator.servers(), records, keys, templates(operator), migrations(operator)
+        return operator.servers(), records, keys, migrations(operator)
 
     if not versions.has_the_previous_version():
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
-    before = production()
+    before, pods = production(), templates(operator)
+    old_variables, old_ports = variables(operator), egress_ports(operator)
     versions.pull(operator)
     shorten_waits(operator)
-    output_of(operator, *DEPLOY, "--settings-only")
+    assert "587" in output_of(operator, *DEPLOY, "--settings-only", code=1)
+    state_what_the_preset_added(operator)
+
+    good = operator.settings()["honeydue:release"]
+    set_commit(operator, "worker", "crashes")
+    assert "put back on the earlier pods" in fails(operator, HONEYDUE_NO_BACKUP="1")
+    assert (templates(operator), available(operator, "worker")) == (pods, 1)
+    assert versions.PREVIOUS_VERSION in output_of(operator, *ROLLBACK, code=1)
+    discard_commits_after(operator, good)
+
+    output_of(operator, *DEPLOY, "--settings-only", "--no-backup")
     assert production() == before
+    assert old_variables <= variables(operator)
+    assert old_ports - egress_ports(operator) == set()
 
 
 def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
     pods = templates(operator)
     operator.behave("api", "never-ready")
-    with operator.terminal(*DEPLOY, "--no-backup") as terminal:
-        if versions.has_the_previous_version():  # Otherwise this is the first `ops deploy`.
-            terminal.wait_for("skipped, because only")
+    with operator.terminal(*DEPLOY, "--no-backup", "--skip-preview") as terminal:
         terminal.wait_for("Readiness probe failed")
         terminal.process.terminate()  # It must pass that on to Pulumi, as Ctrl-C.
         text = terminal.wait_for_exit()
         assert terminal.process.wait() == 130
-    paste(operator, r"fix: (PULUMI_STACK=rehearsal ops [\w -]+)", text)
+    paste(operator, r"PULUMI_STACK=rehearsal ops rollback[\w -]*", text)
     assert templates(operator) == pods
     discard_commits_after(operator, operator.revisions()[0]["commit"])
 
@@ -150,7 +163,7 @@ def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator)
 
     (urn,) = re.findall(r"urn:\S+::workloads-api\b(?!-)", operator.must("pulumi", "stack", "-u"))
     operator.must("pulumi", "state", "taint", "--yes", urn)
-    paste(operator, "pulumi state untaint .*", output_of(operator, *ROLLBACK, "1", code=1))
+    paste(operator, "pulumi state untaint .*", output_of(operator, *ROLLBACK, code=1))
 
     program = operator.checkout / "__main__.py"
     original = program.read_text()
@@ -190,8 +203,8 @@ def test_a_crashing_worker_is_put_back_and_then_rolled_back(operator: Operator) 
     assert "put back on the earlier pods: worker" in text, "the program has done that by itself"
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
     *_, failed, rollback = operator.revisions()
-    assert "worker" not in failed.get("rolledOut", []) + failed.get("rollingOut", [])
-    assert (rollback["commit"], rollback.get("reverted")) == (good, None)
+    assert failed["commit"] not in audit(operator, audit_commands()[2])
+    assert (rollback["commit"], rollback.get("reverted", [])) == (good, [])
 
 
 def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: User) -> None:
@@ -208,6 +221,41 @@ def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: Use
     assert templates(operator) == pods
     assert "default-deny" in objects(operator, "networkpolicies")
     user.soon(lambda: (available(operator, "api"), available(operator, "admin")) == (2, 1))
+
+
+def state_what_the_preset_added(operator: Operator) -> None:
+    """Remove the preset, and take the variables and ports from the shipped stack file."""
+    shipped = yaml.safe_load((STACKS / STACK_FILE).read_text())["config"]
+    operator.must("pulumi", "config", "rm", "honeydue:preset")
+    operator.edit("honeydue:environment", lambda own: shipped["honeydue:environment"] | own)
+    for name, service in shipped[SERVICES].items():
+        added = {key: service[key] for key in ("build", "environment", "egress") if key in service}
+        change(operator, {name: added})
+
+
+def variables(operator: Operator) -> set[tuple[str, str, str]]:
+    """Return the service, the name and the value of each variable. Secrets stay encoded."""
+    sources = objects(operator, "configmaps,secrets")
+    found = set()
+    for service, template in templates(operator).items():
+        container = template["spec"]["containers"][0]
+        values: dict[str, str] = {}
+        for source in container.get("envFrom", []):
+            (reference,) = source.values()
+            values |= sources[reference["name"]].get("data", {})
+        values |= {entry["name"]: entry.get("value", "") for entry in container.get("env", [])}
+        found |= {(service, name, value) for name, value in values.items()}
+    return found
+
+
+def egress_ports(operator: Operator) -> set[tuple[str, int]]:
+    """Return each network policy with each port that it lets pods connect to."""
+    return {
+        (name, port["port"])
+        for name, policy in objects(operator, "networkpolicies").items()
+        for rule in policy["spec"].get("egress", [])
+        for port in rule.get("ports", [])
+    }
 
 
 def discard_commits_after(operator: Operator, commit: str) -> None:

@@ -6,9 +6,9 @@ import subprocess
 from typing import Final
 
 from rehearsal.home import REPOSITORY
-from tests.support.operator import Operator
+from tests.support.operator import STACK_FILE, Operator
 
-PREVIOUS_VERSION: Final = "90bfa289"
+PREVIOUS_VERSION: Final = "7deb1aa6"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
@@ -19,12 +19,13 @@ def has_the_previous_version() -> bool:
 
 
 def check_out_the_previous_version(operator: Operator) -> None:
-    command = ["git", "archive", PREVIOUS_VERSION, *PROGRAM]
+    command = ["git", "archive", PREVIOUS_VERSION, *PROGRAM, STACK_FILE]
     archive = subprocess.check_output(command, cwd=REPOSITORY)
     subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
     subprocess.run(["tar", "-x"], cwd=operator.checkout, input=archive, check=True)
 
 
 def pull(operator: Operator) -> None:
+    """Update the program, and keep the operator's own stack file."""
     subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
     subprocess.run(["cp", "-r", *PROGRAM, operator.checkout], cwd=REPOSITORY, check=True)
