@@ -1,2 +1,2 @@
 self-hosted-runner:
-  labels: [honeydue-production] # docs/book/09-deploying.md, The runner
+  labels: [honeydue-production] # docs/advanced/ci.md

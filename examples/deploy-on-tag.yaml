@@ -1,4 +1,4 @@
-# Copy this file to .gitea/workflows/ in the application's repository. See docs/ci.md.
+# Copy this file to .gitea/workflows/ in the application's repository. See docs/advanced/ci.md.
 # It only starts the deploy. The result is under Actions in the infrastructure repository.
 name: deploy on tag
 on:

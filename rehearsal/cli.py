@@ -263,5 +263,5 @@ def behave(
     if kind in STATUSES:
         print(
             "The deploy will detect this fault only if the service has a smokeTest or traffic. "
-            "See docs/architecture.md#the-rehearsal"
+            "See docs/advanced/rehearsal.md"
         )

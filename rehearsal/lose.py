@@ -1,4 +1,4 @@
-"""Simulates disasters, so that operators can practise the recovery in docs/rebuild.md."""
+"""Simulates disasters, so that operators can practise the recovery in docs/recovery.md."""
 
 import shutil
 

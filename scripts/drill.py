@@ -53,7 +53,7 @@ clone of this repository and the passphrase. Then `ops rebuild`, `ops database r
 {sold_out}
 
 Hetzner, Cloudflare, node startup and the containers were
-[simulated](architecture.md#what-is-real).
+[simulated](advanced/rehearsal.md#what-is-real).
 On real servers, allow about three more minutes for installing K3s.
 
 **A silent node.** In a second rehearsal, with real containers, one node's packets were dropped.

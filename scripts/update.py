@@ -216,7 +216,7 @@ def main() -> None:
         sys.exit(f"error: {error}")
     finally:
         if command := undo(before):
-            print("Next: docs/book/11-everyday-tasks.md#update-the-dependencies")
+            print("Next: docs/setup.md#update-the-dependencies")
             print(f"To undo the update: {command}")
 
 

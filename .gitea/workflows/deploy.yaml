@@ -94,9 +94,10 @@ jobs:
           if [ "$ALLOW_DANGER" = true ]; then flags+=(--allow-danger); fi
           if [ "$BREAK_LOCK" = true ]; then flags+=(--break-lock); fi
           if [ "$GITHUB_EVENT_NAME" = push ]; then flags=(--dry-run); fi
+          arguments=(${COMMIT:+"$COMMIT"} "${flags[@]}")
           exec < /dev/null # Some runners attach a terminal, where a prompt would wait forever.
           # With `exec`, Cancel stops the deploy even on a runner that kills only the shell.
-          exec python -m ops deploy ${COMMIT:+"$COMMIT"} "${flags[@]}"
+          exec python -m ops deploy "${arguments[@]}"
       - name: commit the settings
         # The next `pulumi up` reads the deployed commit from the settings.
         if: always() && github.event_name == 'workflow_dispatch'

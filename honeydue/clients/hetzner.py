@@ -2,7 +2,7 @@
 
 The SDK does all reading, paging and action polling. It retries every request that times out, and
 has no option to turn that off. Writes therefore bypass the SDK (`_send_once`), and reads that must
-fail fast get a deadline (`_with_deadline`). See docs/decisions.md#writes-to-hetzner-bypass-the-sdk.
+fail fast get a deadline (`_with_deadline`). A repeated write could reinstall a server twice.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Deploys, `ops status` and the heartbeat (the in-cluster monitoring pod) all use them. The heartbeat
 mounts this package, suggest.py and cronsim into a plain Python image, so no other package can be
-imported. Kubernetes objects are therefore passed as JSON. docs/decisions.md explains the
+imported. Kubernetes objects are therefore passed as JSON. docs/reference/deploys.md has the
 thresholds.
 """
 

@@ -1,6 +1,6 @@
 """Compares a release's requests with those of the old pods, and of the time before it.
 
-docs/decisions.md explains the thresholds. tests/honeydue/health/test_comparison.py simulates them.
+docs/decisions.md explains why. tests/honeydue/health/test_comparison.py simulates the thresholds.
 """
 
 from __future__ import annotations

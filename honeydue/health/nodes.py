@@ -90,7 +90,7 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
         symptom = f"not upgraded for over {UPGRADE_INTERVAL.days} days"
         cause = (
             "security fixes for K3s and the kernel take effect only with an upgrade. Update the "
-            "dependencies too: docs/book/11-everyday-tasks.md#update-the-dependencies"
+            "dependencies too: docs/setup.md#update-the-dependencies"
         )
         problems.append(Problem(", ".join(unpatched), symptom, cause, suggest.ops("nodes upgrade")))
     return problems

@@ -127,10 +127,10 @@ def _how_to_make_room(name: str, limits: str) -> str:
     deploy = suggest.ops("deploy --settings-only")
     workload = name.removesuffix(".run")
     if workload == TRAEFIK:
-        page = "docs/book/10-troubleshooting.md#when-traffic-grows"
+        page = "docs/troubleshooting.md#when-traffic-grows"
         return f"its limit is fixed, so find the service that keeps requests waiting: {page}"
     if workload == "database":
-        return "its limits are fixed: docs/book/14-backups-and-restores.md#sizes"
+        return "its limits are fixed: docs/database.md#limits"
     if workload in ("redis", "redis-standby"):
         return f"raise honeydue:redis.memory, then: {deploy}"
     return f"fix its leak, or raise its {limits} in the stack file, then: {deploy}"

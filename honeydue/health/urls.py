@@ -21,7 +21,7 @@ OWN_REQUEST: Final = "application/json; honeydue-check="
 
 A stranger who copies it hides only their own requests.
 """
-_ALLOW: Final = "allow the address: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
+_ALLOW: Final = "allow the address: docs/advanced/cloudflare.md#bot-fight-mode"
 _STATUSES: Final[Mapping[int, str]] = {
     404: "no Ingress matches this host, or the path has changed",
     502: "Traefik received no response from the pod",

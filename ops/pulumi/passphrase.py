@@ -52,10 +52,7 @@ def fix() -> str:
     file = Path(PASSPHRASE_FILE).expanduser()
     if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
         return f"unset {VALUE} {FILE}"
-    return (
-        f"write the passphrase into {PASSPHRASE_FILE}: "
-        "docs/book/07-configuration-and-secrets.md#the-passphrase"
-    )
+    return f"write the passphrase into {PASSPHRASE_FILE}: docs/setup.md#the-passphrase"
 
 
 def for_a_new_stack() -> None:

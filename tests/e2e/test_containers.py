@@ -200,7 +200,7 @@ def test_redis_keeps_its_tasks_when_its_node_goes_silent(operator: Operator, use
 
 
 def documented_miniflux(image: str) -> dict[str, Any]:
-    page = (REPOSITORY / "docs/book/06-services.md").read_text()
+    page = (REPOSITORY / "docs/services.md").read_text()
     blocks = re.findall(r"(?s)```yaml\n(.*?)```", page)
     (block,) = (block for block in blocks if "miniflux" in block)
     services: dict[str, Any] = yaml.safe_load(block)[SERVICES]

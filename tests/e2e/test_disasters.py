@@ -260,7 +260,7 @@ def test_the_stolen_laptop_page_leaves_nothing_of_the_thiefs_although_its_rebuil
         return script
 
     operator.must("sh", "-ec", follow("stolen-laptop.md", "stack rm"))
-    operator.must("sh", "-ec", follow("book/07-configuration-and-secrets.md", "secrets-provider"))
+    operator.must("sh", "-ec", follow("setup.md", "secrets-provider"))
     passphrase = (tmp_path / ".config/honeydue/passphrase").read_text().strip()
     operator.exported["PULUMI_CONFIG_PASSPHRASE"] = passphrase
     old_password = operator.must("sh", "-ec", follow("stolen-laptop.md", "BUCKET")).split("\n")[0]

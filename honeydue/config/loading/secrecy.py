@@ -1,4 +1,4 @@
-"""Decides whether a setting's value may be printed (invariant 35 in docs/decisions.md)."""
+"""Decides whether a setting's value may be printed (invariant 35 in tests/invariants.md)."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from honeydue.health.requests import Counts
 
 IN_A_ROW: Final = 10
 REQUESTS_PER_SECOND: Final = 7
-"""The limit for all paths together. The book's rule at Cloudflare allows ten."""
+"""The limit for all paths together. The documented rule at Cloudflare allows ten."""
 MEASURED_REQUESTS: Final = 20
 """How often a path is requested before a deploy. Ten often miss an error rate of 20 %."""
 

@@ -1,4 +1,4 @@
-"""Test the two services from docs/book/15-metrics-and-logs.md on a real API server."""
+"""Test the two services of examples/metrics.yaml and logs.yaml on a real API server."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ from tests.support.network_policies import APPLE, NODE, reaches
 
 pytestmark = pytest.mark.gate
 
-PAGE: Final = REPOSITORY / "docs/book/15-metrics-and-logs.md"
-BOOK: Final = sample.both(
+FILES: Final = (REPOSITORY / "examples/metrics.yaml", REPOSITORY / "examples/logs.yaml")
+COLLECTORS: Final = sample.both(
     *(
         sample.with_service(name, **fields)
-        for block in re.findall(r"(?s)```yaml\n(.*?)```", PAGE.read_text())
-        for services in yaml.safe_load(block.replace("sha256:…", sample.DIGEST)).values()
+        for file in FILES
+        for services in yaml.safe_load(file.read_text().replace("sha256:…", sample.DIGEST)).values()
         for name, fields in services.items()
     ),
     sample.config("secrets.METRICS_TOKEN", "canary-metrics"),
@@ -54,7 +54,7 @@ def api(kubeconfig: str) -> Iterator[Api]:
     api = Api.of(kubeconfig)
     kinds = ["Namespace", "PriorityClass", "ConfigMap", "Secret", "ServiceAccount", "Role"]
     kinds += ["RoleBinding", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]
-    for kind, resource in itertools.product(kinds, declared(BOOK)):
+    for kind, resource in itertools.product(kinds, declared(COLLECTORS)):
         if resource.inputs.get("kind") != kind or "kube-system" in id_of(resource.inputs):
             continue
         path = path_of(resource.type, id_of(resource.inputs))
@@ -68,7 +68,7 @@ def api(kubeconfig: str) -> Iterator[Api]:
 
 def pod_of(service: str, name: str) -> Object:
     """Build a pod that is never scheduled, so that the test controls its status."""
-    template = workloads(BOOK)[service].inputs["spec"]["template"]
+    template = workloads(COLLECTORS)[service].inputs["spec"]["template"]
     metadata = template["metadata"] | {"name": name, "namespace": NAMESPACE}
     spec = json.loads(json.dumps(template["spec"])) | {"schedulerName": "nobody"}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
@@ -76,10 +76,10 @@ def pod_of(service: str, name: str) -> Object:
 
 @pytest.mark.parametrize("service", ["metrics", "logs"])
 def test_the_service_can_reach_the_api_server_and_its_vendor(service: str) -> None:
-    assert reaches(service, NODE, 6443, BOOK)
-    assert reaches(service, "kube-dns", 53, BOOK)
-    assert reaches(service, APPLE, 443, BOOK)
-    assert reaches(service, "api", 8000, BOOK) == (service == "metrics")
+    assert reaches(service, NODE, 6443, COLLECTORS)
+    assert reaches(service, "kube-dns", 53, COLLECTORS)
+    assert reaches(service, APPLE, 443, COLLECTORS)
+    assert reaches(service, "api", 8000, COLLECTORS) == (service == "metrics")
 
 
 @pytest.mark.parametrize("service", ["metrics", "logs"])
@@ -99,7 +99,7 @@ def test_the_services_pod_is_admitted(api: Api, service: str) -> None:
 
 
 def test_the_shipper_reads_this_namespaces_pods_and_logs_and_nothing_else(api: Api) -> None:
-    account = pod(workloads(BOOK)["logs"])["serviceAccountName"]
+    account = pod(workloads(COLLECTORS)["logs"])["serviceAccountName"]
 
     def may(verb: str, what: str, namespace: str) -> bool:
         resource, _, subresource = what.partition("/")
@@ -226,7 +226,7 @@ def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(
     ca_pair.key.write_bytes(key)
     tls = Pair(tmp_path / "tls.crt", tmp_path / "tls.key")
     issue(ca_pair, tls, name=VENDOR, hosts=[VENDOR], server=True)
-    spec = pod(workloads(BOOK)["metrics"])
+    spec = pod(workloads(COLLECTORS)["metrics"])
     files = mounted_files(api, kubeconfig, spec) | {
         "/etc/hosts": f"{vendor} {VENDOR}\n".encode(),
         "/etc/ssl/certs/ca-certificates.crt": certificate,

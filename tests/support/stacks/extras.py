@@ -1,4 +1,4 @@
-"""Your own resources, in plain Pulumi. See docs/book/16-your-own-resources.md."""
+"""Your own resources, in plain Pulumi. See docs/advanced/extras.md."""
 
 import hashlib
 import json

@@ -1,4 +1,4 @@
-// Package web serves HTTP as production expects it (docs/book/06-services.md).
+// Package web serves HTTP as production expects it (docs/services.md).
 package web
 
 import (
