@@ -54,7 +54,7 @@ REBUILD_STEPS: Final = (
     "honeydue-1 is powered off",
     "reinstalling honeydue-1",
     "creating the cluster's objects",
-    "starting the services",
+    "api: new pods",
     "checking the public URLs",
 )
 
