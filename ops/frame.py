@@ -76,7 +76,7 @@ def require_consent(
     if runs_in_ci():
         anyway = Step('to proceed anyway, run the workflow with "Accept the changes" selected')
     raise OpsError(
-        "nothing was changed: the changes marked DANGER need your approval",
+        "the plan was not applied: the changes marked DANGER need your approval",
         Advice([*safer, *also, anyway], is_decision=True).render(),
     )
 
