@@ -54,7 +54,7 @@ REBUILD_STEPS: Final = (
     "honeydue-1 is powered off",
     "reinstalling honeydue-1",
     "creating the cluster's objects",
-    "api: new pods",
+    "api is rolled out",
     "checking the public URLs",
 )
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from hcloud.server_types import ServerType
 
+from honeydue import suggest
 from honeydue.clients.kubernetes.objects import filled
-from honeydue.config.models.cluster import ZONES
+from honeydue.config.models.cluster import ZONES, ClusterSettings
+from honeydue.errors import OpsError
 
 CORES: Final = 4
 MEMORY_GB: Final = 8
@@ -30,6 +32,65 @@ class Offer(NamedTuple):
     price: float
     placement: Placement
     size: str
+
+
+class Order(NamedTuple):
+    """The servers to order with one placement."""
+
+    placement: Placement
+    names: Sequence[str]
+
+
+def orders(cluster: ClusterSettings, names: Collection[str]) -> list[Order]:
+    """Group these nodes by their server type and location."""
+    groups: dict[Placement, list[str]] = {}
+    for node in cluster.nodes:
+        if node.name in names:
+            placement = Placement(node.server_type, cluster.location_of(node))
+            groups.setdefault(placement, []).append(node.name)
+    return [Order(placement, group) for placement, group in groups.items()]
+
+
+def sold_out(
+    cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
+) -> Iterator[OpsError]:
+    """Report the servers for these nodes that are listed as unavailable, with alternatives."""
+    for order in orders(cluster, names):
+        if not is_available(order.placement, types):
+            what = f"{order.placement} is listed as unavailable for {', '.join(order.names)}"
+            yield OpsError(what, how_to_order_another(cluster, order, types, listed=listed))
+
+
+def how_to_order_another(
+    cluster: ClusterSettings, order: Order, types: Sequence[ServerType], *, listed: bool
+) -> str:
+    """Return a fix that lists each available alternative, with the commands that select it.
+
+    `listed` is False if the stack file relies on the default nodes. Pulumi can set a field only in
+    an existing list, so the commands then write that list first.
+    """
+    wanted, lines = order.placement, []
+    for offer in alternatives(wanted, types):
+        server_type, location = offer.placement
+        settings = {}
+        for index, node in enumerate(cluster.nodes):
+            path = f"honeydue:cluster.nodes[{index}]"
+            if not listed:
+                settings[f"{path}.name"] = node.name
+            if node.name in order.names and server_type != wanted.server_type:
+                settings[f"{path}.serverType"] = server_type
+            if node.name in order.names and location != wanted.location:
+                settings[f"{path}.location"] = location
+        commands = [
+            suggest.pulumi(f"config set --path '{path}' {new}") for path, new in settings.items()
+        ]
+        about = f"{offer.size}, {offer.price:.2f} a month"
+        if location != wanted.location:
+            about += ", new addresses"
+        lines.append(f"{offer.placement} ({about}): {' && '.join(commands)}")
+    if not lines:
+        return "Hetzner lists no alternative now. If the order fails, rerun the command later"
+    return "\n       ".join(["to order another, set one of these, and rerun the command:", *lines])
 
 
 def exists(wanted: Placement, types: Sequence[ServerType]) -> bool:
