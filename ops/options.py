@@ -2,29 +2,52 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Callable
+from typing import Annotated, Any
 
 import typer
 
+from honeydue.config.stacks import PRODUCTION
+from honeydue.errors import UnreachableError
 from ops.pulumi.stack import Stack
+from ops.terminal import note
 
 
 def _stack(name: str | Stack) -> Stack:
     return name if isinstance(name, Stack) else Stack.open(name)
 
 
-StackOption = Annotated[
-    Stack,
-    typer.Option(
+def _selected_stack() -> Stack:
+    return Stack.open()
+
+
+def _selected_stack_or_production() -> Stack:
+    """Fall back to production, because Pulumi needs its backend to name the selected stack."""
+    try:
+        return Stack.open()
+    except UnreachableError:
+        note(
+            f"warning: Pulumi's backend is unreachable, so the stack {PRODUCTION} is assumed. "
+            "For another stack, pass --stack"
+        )
+        return Stack.open(PRODUCTION)
+
+
+def _stack_option(default: Callable[[], Stack]) -> Any:
+    return typer.Option(
         "--stack",
         "-s",
         metavar="STACK",
         parser=_stack,
-        default_factory=lambda: Stack.open(),  # noqa: PLW0108 - tests replace it
+        default_factory=default,
         help="The Pulumi stack to operate on.",
         show_default="PULUMI_STACK, the selected stack, or prod",
-    ),
-]
+    )
+
+
+StackOption = Annotated[Stack, _stack_option(_selected_stack)]
+StackToCheck = Annotated[Stack, _stack_option(_selected_stack_or_production)]
+"""For a command that changes nothing, and that is useful without the backend."""
 DryRun = Annotated[
     bool, typer.Option("--dry-run", help="Preview the changes without applying them.")
 ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ops.options import AsJson, StackOption
+from ops.options import AsJson, StackToCheck
 from ops.runner import Commands, check_this_machine
 from ops.status.health import read, screen, to_json
 
@@ -10,7 +10,7 @@ app = Commands(preflight=check_this_machine, needs_cluster=False, only_reads=Tru
 
 
 @app.add
-def status(stack: StackOption, *, as_json: AsJson = False) -> bool:
+def status(stack: StackToCheck, *, as_json: AsJson = False) -> bool:
     """Check the stack's health, and show the cause and fix of each problem.
 
     Exits with 0 if the stack is healthy, and with 1 if it is unhealthy or its health is unknown.

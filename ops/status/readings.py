@@ -21,6 +21,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
+from honeydue.diagnostics.url_checks import checks_of
 from honeydue.errors import OpsError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History
@@ -97,10 +98,7 @@ def take_readings(stack: Stack) -> Readings:
             readings.has_state = True
             readings.updates = history.result()
         url_results = pool.submit(
-            smoke_test.check_urls,
-            readings.services,
-            readings.history.login_header,
-            required_logins=required_logins(readings.history),
+            _check_urls, readings.services, readings.history, readings.has_state
         )
         if readings.has_state:
             readings.survey = take_survey(stack)
@@ -110,6 +108,13 @@ def take_readings(stack: Stack) -> Readings:
                 _read_cluster(readings, stack.connect())
         readings.url_results = url_results.result()
     return readings
+
+
+def _check_urls(services: Services, history: History, has_state: bool) -> list[urls.UrlResult]:
+    if not has_state:  # The header for the logins is in the state.
+        return urls.check([check for check in checks_of(services) if not check.logs_in])
+    logins = required_logins(history)
+    return smoke_test.check_urls(services, history.login_header, required_logins=logins)
 
 
 def _read_cluster(readings: Readings, cluster: Cluster) -> None:
