@@ -22,5 +22,4 @@ def trusted_cas() -> ssl.SSLContext:
 
 def stopped_by_cloudflare(response: httpx.Response) -> str:
     """Return why Cloudflare blocked the request, or "" if it did not."""
-    host, status = (response.next_request or response.request).url.host, response.status_code
-    return health.blocked_by_cloudflare(host, status, response.headers, response.text)
+    return health.blocked_by_cloudflare(response.status_code, response.headers, response.text)

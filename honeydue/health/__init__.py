@@ -23,11 +23,10 @@ from honeydue.health.pods import (
 )
 from honeydue.health.problems import ANYTHING, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
-from honeydue.health.urls import BEHIND_ACCESS, OPEN, blocked_by_cloudflare
+from honeydue.health.urls import OPEN, blocked_by_cloudflare
 
 __all__ = [
     "ANYTHING",
-    "BEHIND_ACCESS",
     "OPEN",
     "REDIS_STANDBY",
     "Death",

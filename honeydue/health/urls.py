@@ -12,9 +12,6 @@ from urllib.parse import quote
 from honeydue import suggest
 
 OPEN: Final = "it responds without the password that its service requires"
-BEHIND_ACCESS: Final = (
-    "Cloudflare Access requires a login: this address is not in honeydue:operator.apiCidrs"
-)
 LOGIN_HEADER: Final = "honeydue:smokeTestHeader"
 OWN_REQUEST: Final = "application/json; honeydue-check="
 """The Content-Type that marks our own requests, because Traefik already logs that header.
@@ -68,8 +65,6 @@ class UrlResponse:
     """The status before any redirect, or 0."""
     last: int
     """The status after the redirects. If that is 0, `error` says why."""
-    host: str = ""
-    """The host of the last redirect, or else of the URL."""
     headers: Mapping[str, str] = field(default_factory=dict)
     """The names are in lower case."""
     body: str = ""
@@ -104,8 +99,8 @@ def uncached(url: str) -> str:
 def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
     """Judge one response. Deploys, `ops status` and the heartbeat all use this."""
     first, last = response.first, response.last
-    if blocked := blocked_by_cloudflare(response.host, last, response.headers, response.body):
-        return Verdict(unchecked=blocked, fix="" if blocked == BEHIND_ACCESS else _ALLOW)
+    if blocked := blocked_by_cloudflare(last, response.headers, response.body):
+        return Verdict(unchecked=blocked, fix=_ALLOW)
     is_redirect = 300 <= first < 400
     rejects_login = check.logs_in and (first in (401, 403) or is_redirect)  # to a login page
     if check.is_required:
@@ -153,10 +148,8 @@ def set_login() -> str:
     return suggest.pulumi(f"config set --secret {LOGIN_HEADER}")
 
 
-def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body: str) -> str:
+def blocked_by_cloudflare(status: int, headers: Container[str], body: str) -> str:
     """Return why Cloudflare has responded instead of the origin, or "" if it has not."""
-    if host.endswith(".cloudflareaccess.com"):
-        return BEHIND_ACCESS
     if "cf-mitigated" in headers:
         return "Cloudflare blocked the request as bot traffic"
     if status in (403, 429) and re.search(r"^error code: 10\d\d|cf-error-details", body):

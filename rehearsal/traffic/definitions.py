@@ -3,7 +3,7 @@
 All are needed, because Traefik's Kubernetes CRD provider waits until it can list every kind.
 
 Only Middleware has a schema here: the names and types of doc.traefik.io, reference/routing-
-configuration/http/middlewares, for 3.7. Unsimulated middlewares accept any fields.
+configuration/http/middlewares, for 3.7. It has only the middlewares that a rehearsal uses.
 """
 
 from collections.abc import Iterator
@@ -44,20 +44,8 @@ def _object(**fields: str | Schema) -> Schema:
 
 _ADDRESS: Final = _object(numbers="depth ipv6Subnet", lists="excludedIPs")
 _SOURCE: Final = _object(ipStrategy=_ADDRESS, texts="requestHeaderName", flags="requestHost")
-_CREDENTIALS: Final = _object(texts="secret realm headerField", flags="removeHeader")
 _MIDDLEWARE: Final = _object(
-    addPrefix=_object(texts="prefix"),
-    basicAuth=_CREDENTIALS,
-    buffering=_object(
-        numbers="maxRequestBodyBytes memRequestBodyBytes maxResponseBodyBytes memResponseBodyBytes",
-        texts="retryExpression",
-    ),
-    compress=_object(
-        lists="encodings includedContentTypes excludedContentTypes",
-        texts="defaultEncoding",
-        numbers="minResponseBodyBytes",
-    ),
-    digestAuth=_CREDENTIALS,
+    basicAuth=_object(texts="secret realm headerField", flags="removeHeader"),
     headers=_object(
         texts="contentSecurityPolicy contentSecurityPolicyReportOnly customBrowserXSSValue"
         " customFrameOptionsValue permissionsPolicy publicKey referrerPolicy featurePolicy sslHost",
@@ -70,21 +58,12 @@ _MIDDLEWARE: Final = _object(
         " hostsProxyHeaders",
         maps="customRequestHeaders customResponseHeaders sslProxyHeaders",
     ),
-    inFlightReq=_object(numbers="amount", sourceCriterion=_SOURCE),
     ipAllowList=_object(lists="sourceRange", numbers="rejectStatusCode", ipStrategy=_ADDRESS),
-    ipWhiteList=_object(lists="sourceRange", ipStrategy=_ADDRESS),
     rateLimit=_object(
         numbers="average burst", durations="period", sourceCriterion=_SOURCE, redis=_OPEN
     ),
-    redirectRegex=_object(texts="regex replacement", flags="permanent"),
-    redirectScheme=_object(texts="scheme port", flags="permanent"),
-    replacePath=_object(texts="path"),
-    replacePathRegex=_object(texts="regex replacement"),
-    stripPrefix=_object(lists="prefixes", flags="forceSlash"),
-    stripPrefixRegex=_object(lists="regex"),
-    **dict.fromkeys(("chain", "circuitBreaker", "contentType", "encodedCharacters"), _OPEN),
-    **dict.fromkeys(("errors", "forwardAuth", "grpcWeb", "passTLSClientCert"), _OPEN),
-    **dict.fromkeys(("plugin", "retry"), _OPEN),
+    retry=_OPEN,
+    chain=_OPEN,  # for the old cluster of a move
 )
 
 

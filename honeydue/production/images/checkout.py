@@ -8,7 +8,6 @@ from pathlib import Path
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.config.changes import RELEASE, SERVICES, Config, value
-from honeydue.config.models.base import INHERITED
 from honeydue.config.models.services import Service
 from honeydue.errors import OpsError
 from honeydue.local.git import fetch_command
@@ -31,8 +30,6 @@ class Checkout:
 
     def short(self, commit: str) -> str:
         """Return the abbreviated commit hash, which is used as the image tag."""
-        if commit == INHERITED:
-            return commit
         if name := self._git("rev-parse", "--verify", "--short=7", f"{commit}^{{commit}}"):
             return name
         if self._git("rev-parse", "--git-dir"):
