@@ -14,11 +14,11 @@ from lightkube.resources.core_v1 import Node
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.errors import LostConnectionError, OpsError
+from honeydue.errors import NEXT_LINE, LostConnectionError, OpsError
 from honeydue.release.history.history import History
 from honeydue.release.history.revision import Revision
 from honeydue.release.planning import targets
-from honeydue.release.planning.advice import NEXT_LINE, Advice, Step
+from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.plan import Plan
 from honeydue.release.report import ending, failure
 from honeydue.release.report.next_steps import rollback_command

@@ -1,0 +1,113 @@
+"""Test which variables and open ports a service gets, and the mistakes that would change them."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+import pytest
+import yaml
+
+from honeydue.config.loading import stack_file
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.models.settings import Settings
+from tests.support.sample import (
+    GONE,
+    Change,
+    both,
+    changed,
+    config,
+    env,
+    problems,
+    settings,
+    with_service,
+)
+
+HOST: Final = "hidden.vendor.net"
+SECRET_HOST: Final = both(env("DB_HOST", GONE), config("secrets.DB_HOST", HOST))
+
+
+def ports(parsed: Settings) -> dict[str, list[int]]:
+    return {name: parsed.egress_of(service) for name, service in parsed.services.items()}
+
+
+def test_a_stage_named_api_gets_and_needs_nothing() -> None:
+    parsed = settings(config("environment", {"DB_PORT": "5432"}), config("secrets", GONE))
+    assert parsed.environment == {"DB_PORT": "5432"}
+    assert ports(parsed)["api"] == [443, 587]
+
+
+@pytest.mark.parametrize(
+    ("change", "port"),
+    [
+        (env("DB_PORT", GONE), 5432),
+        (env("DB_PORT", 6432), 6432),
+        (SECRET_HOST, 5432),
+        (both(SECRET_HOST, env("DB_PORT", GONE), config("secrets.DB_PORT", "6432")), 6432),
+        (both(SECRET_HOST, env("DB_PORT", 6432), with_service("api", secrets=["DB_HOST"])), 6432),
+        (with_service("api", environment={"DB_PORT": "6432"}), 6432),
+    ],
+)
+def test_only_a_service_with_the_databases_host_may_reach_its_port(
+    change: Change, port: int
+) -> None:
+    assert not problems(change)
+    open_ports = ports(settings(change))
+    assert (open_ports["api"], open_ports["admin"]) == ([443, 587, port], [443])
+
+
+@pytest.mark.parametrize("host", [env("DB_HOST", HOST), SECRET_HOST])
+def test_a_migration_bypasses_the_pooler_wherever_its_host_is_set(host: Change) -> None:
+    direct = config("database.directHost", "direct.vendor.net:5433")
+    parsed = settings(host, direct, with_service("api", preDeploy=["migrate"]))
+    api = parsed.services["api"]
+    job = api.pre_deploy_job
+    assert job
+    assert parsed.values_of(api)["DB_HOST"] == HOST
+    assert parsed.variables_of(job)["DB_HOST"] == "direct.vendor.net"
+    assert "DB_HOST" not in parsed.secret_variables_of(job), "a secret would override it"
+    assert parsed.egress_of(job) == [443, 587, 5433]
+
+
+def test_the_printed_address_follows_a_secret_host_without_showing_it() -> None:
+    address = settings(SECRET_HOST).database_address
+    assert HOST not in address
+    assert address.endswith(":5432/honeydue")
+    assert settings(SECRET_HOST).direct_connection["host"] == HOST
+    assert settings(SECRET_HOST, config("secrets.DB_HOST", "b.net")).database_address != address
+
+
+def test_a_name_in_both_sections_is_refused_unless_the_release_is_a_stored_one() -> None:
+    twice = both(env("TOKEN_EXPIRY_DAYS", 30), config("secrets.TOKEN_EXPIRY_DAYS", "planted"))
+    (problem,) = problems(twice)
+    for section in ("environment", "secrets"):
+        assert f"config rm -s prod --path honeydue:{section}.TOKEN_EXPIRY_DAYS" in problem.fix
+    assert "planted" not in str(problem)
+    assert settings(twice)
+
+
+def validate(folder: Path, path: str, spelling: str) -> Settings:
+    """Validate a file with one value as it was typed. Pulumi reads these numbers as PyYAML does."""
+    section = path.partition(".")[0]
+    written = {f"honeydue:{section}": changed(config(path, "SPELLING"))[section]}
+    file = folder / "Pulumi.prod.yaml"
+    file.write_text(json.dumps({"config": written}).replace('"SPELLING"', spelling))
+    return stack_file.validate("prod", changed(config(path, yaml.safe_load(spelling))), file)
+
+
+@pytest.mark.parametrize("spelling", ["010", "0x1F", "1_000", "+49"])
+@pytest.mark.parametrize(
+    "path", ["environment.UMASK", "services.api.environment.UMASK", "services.api.build.args.UMASK"]
+)
+def test_a_number_that_yaml_would_change_is_refused(
+    tmp_path: Path, path: str, spelling: str
+) -> None:
+    with pytest.raises(SettingsError, match=r"(?s)UMASK.*in quotes"):
+        validate(tmp_path, path, spelling)
+    validate(tmp_path, path, f'"{spelling}"')
+
+
+def test_other_numbers_need_no_quotes(tmp_path: Path) -> None:
+    assert validate(tmp_path, "environment.OFFSET", "-10").environment["OFFSET"] == "-10"
+    assert validate(tmp_path, "services.api.stopSeconds", "1_000")
