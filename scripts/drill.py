@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -46,7 +45,8 @@ clone of this repository and the passphrase. Then `ops rebuild`, `ops database r
 {objects} cluster objects and the database were restored, and the public URLs respond.
 
 **Sold-out servers.** One server was then deleted while its type was unavailable in every location.
-`ops rebuild` listed the alternatives, and its first suggestion was run:
+The order failed, and `ops rebuild` listed the alternatives. The first one was set, and the command
+was run again:
 
 | elapsed (m:ss) | result |
 |---|---|
@@ -65,8 +65,11 @@ The other two then got 1,000 requests that each queue a task, ten a second. No c
 """
 ROWS: Final = "SELECT n, repeat(md5(n::text), 30) AS text FROM generate_series(1, 100000) AS n"
 """Generates about 100 MB of data."""
-PHASE: Final = re.compile(r" *\d+:\d\d  (.+)")
-"""What `rebuild` prints as each phase begins."""
+PHASE: Final = re.compile(
+    r" *\d+:\d\d  (ordering servers|creating the cluster's objects|\S+ is rolled out"
+    r"|checking the public URLs|.* is serving again)"
+)
+"""The milestones among the progress lines of `rebuild`."""
 
 
 def drill(home: Home) -> int:
@@ -91,11 +94,12 @@ def drill(home: Home) -> int:
         output = ops(clone, "rebuild", "--yes", "--stack", STACK)
         phases = [(at, phase[1]) for at, line in output if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "restoring the latest database backup"))
-        output = ops(clone, "database", "restore", "latest", "restored", "--yes")
+        ops(clone, "database", "restore", "latest", "restored", "--yes")
         phases.append((time.monotonic(), "switching to it"))
-        ops(clone, *suggested(output, "ops database switch"), "--yes")
+        # The history was lost, so the rebuild is its first revision.
+        ops(clone, "database", "switch", "restored", "--to", "1", "--yes")
         phases.append((time.monotonic(), "the restored database is in use"))
-    adopt_restored_database(server)
+    assert server.query("SELECT count(*) FROM drill") == "100000"
     if missing := before - objects():
         print("error: objects not restored:", *sorted(missing), sep="\n  ", file=sys.stderr)
         return 1
@@ -124,7 +128,8 @@ def sold_out_day(home: Home) -> str:
     started_at = time.monotonic()
     blocked = ops(REPOSITORY, "rebuild", "--yes", code=4)
     out_of_dns = next(at for at, line in blocked if "no longer sends users" in line)
-    replaced, _ = ops(REPOSITORY, *suggested(blocked, "--server-type"))[-1]
+    choose_the_first_alternative(blocked)
+    replaced, _ = ops(REPOSITORY, "rebuild", "--yes")[-1]
     control(hetzner, "DELETE", "/sold-out")
     lose(home, "server", "honeydue-2")
     file.write_text(original)
@@ -166,14 +171,6 @@ def lose_everything(home: Home, server: Postgres) -> None:
     server.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
 
 
-def adopt_restored_database(server: Postgres) -> None:
-    """Verify the restored database, and rename it to match this repository's stack config."""
-    assert server.query("SELECT count(*) FROM drill", database="restored") == "100000"
-    server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")
-    server.admin(f"ALTER DATABASE restored RENAME TO {NAME}")
-    subprocess.run(["pulumi", "up", "--yes", "--skip-preview"], cwd=REPOSITORY, check=True)
-
-
 def clock(seconds: float) -> str:
     minutes, seconds = divmod(int(seconds), 60)
     return f"{minutes}:{seconds:02}"
@@ -193,10 +190,10 @@ def ops(checkout: Path, *words: str, code: int = 0) -> list[tuple[float, str]]:
     return lines
 
 
-def suggested(output: list[tuple[float, str]], words: str) -> list[str]:
-    """Return the arguments of the first suggested `ops` command that contains these words."""
-    line = next(line for _, line in output if words in line)
-    return shlex.split(line.partition("ops ")[2])
+def choose_the_first_alternative(output: list[tuple[float, str]]) -> None:
+    """Paste the first `pulumi config set` line that a rebuild has suggested."""
+    line = next(line for _, line in output if "config set --path" in line)
+    subprocess.run(line.partition("): ")[2], shell=True, cwd=REPOSITORY, check=True)
 
 
 def objects() -> set[str]:
