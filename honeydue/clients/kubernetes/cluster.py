@@ -145,10 +145,16 @@ def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
         return described
     return replace(
         described,
-        k3s=_matching_or_empty(r"v1\.\d+\.[\w.+-]+", system.kubeletVersion),
+        k3s=k3s_version(node),
         kernel=_matching_or_empty(r"[\w.+~-]+", system.kernelVersion),
         boot_id=system.bootID,
     )
+
+
+def k3s_version(node: core_v1.Node) -> str:
+    """Return the version that the node reports, or "" if it reports no valid one."""
+    system = (node.status or NodeStatus()).nodeInfo
+    return _matching_or_empty(r"v1\.\d+\.[\w.+-]+", system.kubeletVersion) if system else ""
 
 
 class Cluster(Kubernetes):

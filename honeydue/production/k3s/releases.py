@@ -44,9 +44,13 @@ def minor(version: str) -> int:
 
 def check_new_cluster(version: str) -> None:
     """Raise NodeError if this K3s version is too old for a new cluster."""
-    fix = suggest.pulumi(f"config set --plaintext honeydue:k3s {CARRIED}")
-    if minor(version) < min(versions.K3S_MINIMUM) or _is_early_patch(version):
-        raise _too_old(version, fix)
+    if is_too_old(version):
+        raise too_old(version, suggest.pulumi(f"config set --plaintext honeydue:k3s {CARRIED}"))
+
+
+def is_too_old(version: str) -> bool:
+    """Return whether this version's Traefik cannot start with our values."""
+    return minor(version) < min(versions.K3S_MINIMUM) or _is_early_patch(version)
 
 
 def _is_early_patch(version: str) -> bool:
@@ -55,7 +59,7 @@ def _is_early_patch(version: str) -> bool:
     return "+" in version and numbers(version) < numbers(minimum)
 
 
-def _too_old(version: str, fix: str) -> NodeError:
+def too_old(version: str, fix: str) -> NodeError:
     oldest = ", ".join(versions.K3S_MINIMUM.values())
     return NodeError(
         f"K3s {version} is too old for Traefik's settings. The oldest usable patches are {oldest}",
@@ -82,7 +86,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
         allowed = minor(oldest) + 1
         why = f"too far ahead of {oldest}"
     elif wanted not in running and _is_early_patch(wanted):
-        raise _too_old(wanted, suggest.ops(f"nodes upgrade v1.{minor(wanted)}"))
+        raise too_old(wanted, suggest.ops(f"nodes upgrade v1.{minor(wanted)}"))
     else:
         return
     raise NodeError(

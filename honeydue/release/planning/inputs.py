@@ -10,11 +10,12 @@ from pathlib import Path
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Node
 
-from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.cluster import Cluster, k3s_version
 from honeydue.clients.kubernetes.objects import filled, is_true, name_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config.changes import Config
 from honeydue.config.models.settings import Settings
+from honeydue.production.k3s.releases import is_too_old
 from honeydue.release.drift import detection, revert
 from honeydue.release.history.history import History
 from honeydue.release.history.origin import Origin
@@ -34,6 +35,8 @@ class ProductionState:
     generations: revert.Generations = field(default_factory=dict)
     node_readiness: Mapping[str, bool] | None = None
     """None if there is no cluster, or it was unreachable."""
+    too_old_k3s: str = ""
+    """The K3s version of a node whose Traefik cannot start with our values, if there is one."""
     was_unreachable: bool = False
 
     @staticmethod
@@ -43,6 +46,7 @@ class ProductionState:
             nodes = pool.submit(cluster.all, Node)
             workloads = revert.workloads(cluster)
         deployments = [workload for workload in workloads if isinstance(workload, Deployment)]
+        versions = filter(None, map(k3s_version, nodes.result()))
         return ProductionState(
             state,
             history.with_newest_in_cluster(rollout.newest_revision(deployments)),
@@ -54,6 +58,7 @@ class ProductionState:
             ],
             generations=revert.generations(workloads),
             node_readiness={name_of(node): is_true(node, "Ready") for node in nodes.result()},
+            too_old_k3s=next(filter(is_too_old, versions), ""),
         )
 
     @property
