@@ -10,7 +10,6 @@ import sys
 import time
 from collections.abc import Sequence
 from enum import StrEnum
-from importlib import import_module
 from textwrap import indent
 from typing import Annotated, Literal
 from urllib.parse import urlencode
@@ -20,9 +19,10 @@ import typer
 from rehearsal import images, own_stack, serve, tour
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.environment import STACK, environment
-from rehearsal.home import HAS_THE_MOVE, Home, RehearsalError
+from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.failures import KINDS, STATUSES
 from rehearsal.lose import lose, silence
+from rehearsal.moving import old_production
 from rehearsal.tools import system
 
 Failure = StrEnum("Failure", {kind: kind for kind in KINDS})  # type: ignore[misc]  # dynamic
@@ -110,12 +110,10 @@ def old_command() -> None:
 
     See docs/moving-in.md.
     """
-    if not HAS_THE_MOVE:
-        raise RehearsalError("the code for the move was deleted\n  fix: use an earlier commit")
     home = Home.current()
     system.install_missing("rehearsal")
     environment(home)
-    print(import_module("rehearsal.moving.entry").start(home))
+    print(old_production.start(home))
 
 
 @app.command()

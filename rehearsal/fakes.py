@@ -12,7 +12,6 @@ import signal
 import sys
 import threading
 from contextlib import ExitStack
-from importlib import import_module
 from typing import Final
 
 from rehearsal import database, heartbeat, images
@@ -22,7 +21,8 @@ from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
-from rehearsal.home import HAS_THE_MOVE, REPOSITORY, Home, RehearsalError
+from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.moving.old_production import OldProduction
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.fake import TOKENS, FakeRegistry
@@ -85,11 +85,9 @@ def serve(home: Home) -> None:
             database.Postgres(home.root / "database", tls=(at.database, routing.pair))
         )
         server.create_sample_table()
-        if HAS_THE_MOVE:
-            moving = import_module("rehearsal.moving.entry")
-            old = moving.OldProduction(home, at, store, cluster, way=routing, redis=redis)
-            running.callback(old.stop)
-            moving.declare(hetzner, old, server)
+        old = OldProduction(home, at, store, cluster, way=routing, redis=redis)
+        old.declare(hetzner)
+        old.resume()
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)
         hetzner.resume()

@@ -23,8 +23,6 @@ from typing import Self
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 EXAMPLE = REPOSITORY / "rehearsal" / "app"
-HAS_THE_MOVE = (REPOSITORY / "rehearsal/moving/entry.py").exists()
-"""False once the operator has deleted that code, as docs/moving-in.md describes."""
 
 
 class RehearsalError(Exception):

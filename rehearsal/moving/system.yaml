@@ -1,4 +1,4 @@
-# The old cluster's other objects: Traefik, a volume and a custom resource.
+# The old cluster's Traefik.
 apiVersion: v1
 kind: ServiceAccount
 metadata: { name: traefik, namespace: kube-system }
@@ -35,24 +35,3 @@ spec:
             - --entryPoints.web.http.middlewares=kube-system-old@kubernetescrd
             - --providers.kubernetesingress
             - --providers.kubernetescrd
----
-apiVersion: v1
-kind: PersistentVolume
-metadata: { name: redis }
-spec:
-  accessModes: [ReadWriteOnce]
-  capacity: { storage: 5Gi }
-  hostPath: { path: /var/lib/redis }
----
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: { name: schedules.k8up.io }
-spec:
-  group: k8up.io
-  scope: Namespaced
-  names: { kind: Schedule, plural: schedules }
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }

@@ -1,4 +1,0 @@
-FROM python:3.13-alpine
-COPY server.py /
-USER 1001
-CMD ["python", "/server.py"]
