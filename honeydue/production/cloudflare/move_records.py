@@ -15,10 +15,10 @@ from typing import Literal
 from honeydue.clients.cloudflare import CONSOLE, Record, is_ours
 from honeydue.errors import OpsError
 
-Side = Literal["old", "new"]
+ClusterName = Literal["old", "new"]
 
 
-def parked(side: Side, host: str, zone: str) -> str:
+def parked(side: ClusterName, host: str, zone: str) -> str:
     """Return the temporary name of one cluster's DNS records while the other serves `host`.
 
     For example, `old-api.…` for the old cluster, and `standby-api.…` for the new one.
@@ -27,20 +27,20 @@ def parked(side: Side, host: str, zone: str) -> str:
     return f"{prefix}.{zone}" if host == zone else f"{prefix}-{host}"
 
 
-def side_of(record: Record) -> Side:
+def side_of(record: Record) -> ClusterName:
     return "new" if is_ours(record) else "old"
 
 
-def serving_cluster(host: str, records: Sequence[Record], zone: str) -> Side | None:
-    """Return which cluster, "old" or "new", serves this host. None if neither has a DNS record."""
-    sides = {side_of(record) for record in records if record.name == host}
-    if sides:
-        return "new" if "new" in sides else "old"
-    return "old" if any(record.name == parked("new", host, zone) for record in records) else None
+def cluster_with_the_users(hosts: Sequence[str], records: Sequence[Record]) -> ClusterName:
+    """Return "new" if any of the hosts points to this stack.
+
+    One transaction switches all hosts, so any other host was added to the stack file later.
+    """
+    return "new" if any(is_ours(record) and record.name in hosts for record in records) else "old"
 
 
 def renames(
-    records: Sequence[Record], zone: str, hosts: Sequence[str], to: Side
+    records: Sequence[Record], zone: str, hosts: Sequence[str], to: ClusterName
 ) -> list[tuple[Record, str]]:
     """Return the record renames that switch traffic to the cluster `to`.
 

@@ -1,0 +1,128 @@
+"""Finds out how far a move has come, and whether it can be finished. This changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from lightkube.resources.core_v1 import Namespace
+
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.kubernetes.client import NAMESPACE, SYSTEM
+from honeydue.clients.kubernetes.objects import uid_of
+from honeydue.config.models.services import has_redis
+from honeydue.config.models.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.production.cloudflare import move_records
+from honeydue.release.preflight.move_state import workers
+from ops.moving import redis
+from ops.moving.sides import Side, correct_the_kubeconfig
+
+QUIET_MINUTES: Final = range(1, 55)
+"""The minutes of an hour (UTC) in which the pause may begin."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    settings: Settings
+    source: Side
+    target: Side
+    serving: set[str]
+    """The services that receive requests. Unlike the workers, they may run in both clusters."""
+    is_switched: bool
+    """True if DNS already points to the target, whose Redis therefore has the current data."""
+    stopped: set[str]
+    """The source's workloads that an earlier run has stopped."""
+    reaches_source: bool
+    copies_redis: bool
+    force: bool
+    warnings: list[str]
+    """The errors that `force` has overridden."""
+
+    @property
+    def is_down(self) -> bool:
+        """True if an earlier run has left the site down."""
+        return not self.is_switched and not self.stopped.isdisjoint(self.serving)
+
+    @property
+    def moves_to_the_new_cluster(self) -> bool:
+        return self.target.name == "new" and not self.is_switched
+
+
+def make_plan(
+    settings: Settings, cloudflare: Cloudflare, source: Side, target: Side, *, force: bool
+) -> Plan:
+    """Raise OpsError if a step is bound to fail, so that it does not fail during the pause."""
+    records, zone = cloudflare.records(), settings.dns.zone
+    move_records.renames(records, zone, settings.hosts, target.name)  # A record may be missing.
+    is_switched = move_records.cluster_with_the_users(settings.hosts, records) == target.name
+    warnings: list[str] = []
+
+    target_identity = _identity(target)
+    source_identity = ""
+    stopped: set[str] = set()
+    with _unless_forced(force, warnings, f"without the {source.name} cluster and its Redis"):
+        source_identity = _identity(source)
+        stopped = source.stopped()
+    if source_identity == target_identity:
+        what = "honeydue:move.kubeconfig points to the new cluster"
+        raise OpsError(what, correct_the_kubeconfig())
+    if source_identity and not source.workloads():
+        what = f"the {source.name} cluster has no Deployment in the namespace {NAMESPACE}"
+        raise OpsError(what, correct_the_kubeconfig())
+
+    copies_redis = False
+    if source_identity and has_redis(settings.services) and not is_switched:
+        with _unless_forced(force, warnings, "without Redis's tasks and sessions"):
+            redis.require_that_it_can_be_copied(source, target)
+            copies_redis = True
+    return Plan(
+        settings=settings,
+        source=source,
+        target=target,
+        serving=set(settings.services) - set(workers(settings.services)),
+        is_switched=is_switched,
+        stopped=stopped,
+        reaches_source=bool(source_identity),
+        copies_redis=copies_redis,
+        force=force,
+        warnings=warnings,
+    )
+
+
+def refuse_near_a_full_hour(plan: Plan) -> None:
+    """Raise OpsError if no worker might run at the full hour, when it schedules its reminders.
+
+    Nothing delays a move back, or a move that ends an outage.
+    """
+    is_urgent = not plan.moves_to_the_new_cluster or plan.stopped or not plan.reaches_source
+    now = datetime.now(UTC)
+    if is_urgent or not workers(plan.settings.services) or now.minute in QUIET_MINUTES:
+        return
+    later = now + timedelta(minutes=(QUIET_MINUTES.start - now.minute) % 60)
+    raise OpsError(
+        "nothing was moved: the pause could include the full hour, and a stopped worker would "
+        "miss the reminders that it schedules then",
+        f"rerun the command at {later.astimezone():%H:%M %Z}",
+    )
+
+
+def _identity(side: Side) -> str:
+    try:
+        return uid_of(side.cluster.get(Namespace, SYSTEM))
+    except OpsError as error:
+        raise OpsError(f"the {side.name} cluster cannot be used: {error.what}") from None
+
+
+@contextmanager
+def _unless_forced(force: bool, warnings: list[str], loss: str) -> Iterator[None]:
+    try:
+        yield
+    except OpsError as error:
+        if not force:
+            fix = f"correct that, and rerun the command. To move {loss}, add --force"
+            raise OpsError(f"nothing was moved: {error.what}", fix) from None
+        warnings.append(f"{error.what}. The move will continue {loss}.")

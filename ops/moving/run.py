@@ -1,0 +1,146 @@
+"""The steps of a move, in either direction.
+
+    test the target → stop the source → copy Redis → rename the DNS records → start the workers
+
+DNS is the only record of the progress. The cluster that it points to has the current Redis data,
+and only that cluster may run workers. So a killed move can be rerun in either direction.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from honeydue import suggest
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.diagnostics import urls
+from honeydue.errors import OpsError
+from honeydue.local.durations import duration
+from honeydue.production.cloudflare import move_records
+from honeydue.production.cloudflare.move_records import ClusterName
+from honeydue.release.planning.advice import Advice, Step
+from honeydue.release.verification import smoke_test
+from ops.moving import redis, sides, trial
+from ops.moving.plan import Plan, refuse_near_a_full_hour
+from ops.pulumi.stack import Stack
+from ops.terminal import phase, say, url_table
+
+FORCED_WAIT_SECONDS: Final = 90
+"""How long --force waits for the source's pods. Those of a dead node never exit."""
+_DOWN: Final = "THE SITE IS DOWN, and the move is unfinished"
+
+Command = Callable[[ClusterName], str]
+"""Returns the command line that moves to a cluster."""
+
+
+def run(stack: Stack, plan: Plan, command: Command) -> None:
+    """Move the users to the plan's target. The caller holds the lock. Raises OpsError."""
+    settings, source, target = plan.settings, plan.source, plan.target
+    cloudflare = stack.settings.cloudflare()
+    _require_unchanged_dns(plan, cloudflare)
+    if plan.is_down:
+        with _explaining(_DOWN, plan, command):
+            _prepare(stack, plan)
+    else:
+        _prepare(stack, plan)
+    refuse_near_a_full_hour(plan)  # The prompt and the test may have taken minutes.
+
+    stack.changes.append("move")
+    began = time.monotonic()
+    unfinished = f"the users are on the {target.name} cluster, but the move is unfinished"
+    with _explaining(unfinished if plan.is_switched else _DOWN, plan, command):
+        if plan.reaches_source:
+            with phase(f"stopping the {source.name} cluster"):
+                warning = _stop_the_source(plan)
+            if warning:
+                say(f"warning: {warning}", "yellow")
+        if plan.copies_redis:
+            with phase("copying Redis"):
+                redis.copy(source, target)
+        with phase("switching DNS"):
+            records, zone = cloudflare.records(), settings.dns.zone
+            cloudflare.rename(move_records.renames(records, zone, settings.hosts, target.name))
+    with _explaining(unfinished, plan, command):
+        with phase("starting the workers"):
+            target.start()
+        with phase("checking the public URLs"):
+            seconds = 3 * urls.TIMEOUT_SECONDS
+            results = smoke_test.check_urls(settings.services, settings.login_header, seconds)
+        _require_working(results, f"the {target.name} cluster failed the smoke test")
+    _report(plan, time.monotonic() - began, command)
+
+
+def _require_unchanged_dns(plan: Plan, cloudflare: Cloudflare) -> None:
+    """Otherwise the copy could overwrite the Redis that has the current data."""
+    users = move_records.cluster_with_the_users(plan.settings.hosts, cloudflare.records())
+    if plan.is_switched != (users == plan.target.name):
+        what = f"nothing was moved: DNS was switched to the {users} cluster in the meantime"
+        raise OpsError(what, "rerun the command")
+
+
+def _prepare(stack: Stack, plan: Plan) -> None:
+    """Make the target ready for requests, while the source still serves them."""
+    target = plan.target
+    if not target.stopped().isdisjoint(plan.serving):
+        stack.changes.append("move")
+    with phase(f"preparing the {target.name} cluster"):
+        target.start(only=plan.serving)
+        if not plan.is_switched:  # A worker that was started manually would run the copied tasks.
+            target.stop(sides.WAIT_SECONDS, but=plan.serving)
+    if plan.moves_to_the_new_cluster:
+        with phase("testing the new cluster"):
+            results = trial.run(target.cluster, plan.settings)
+        _require_working(results, "nothing was moved: the new cluster failed the smoke test")
+
+
+def _stop_the_source(plan: Plan) -> str:
+    """Return a warning if that has failed, and the move is forced."""
+    if not plan.force:
+        plan.source.stop(sides.WAIT_SECONDS)
+        return ""
+    try:
+        plan.source.stop(FORCED_WAIT_SECONDS)
+    except OpsError as error:
+        return f"{error.what}. Tasks may be left behind, or may run twice."
+    return ""
+
+
+def _require_working(results: list[urls.UrlResult], what: str) -> None:
+    say(url_table(results))
+    for result in results:
+        if problem := result.error or (result.is_required and result.blocked):
+            fix = f"correct that, and rerun the command. To see the errors: {suggest.ops('logs')}"
+            raise OpsError(f"{what}: {result.url}: {problem}", fix)
+
+
+@contextmanager
+def _explaining(situation: str, plan: Plan, command: Command) -> Iterator[None]:
+    """Add the situation, and the commands for both directions, to any failure of the block."""
+    source, target = plan.source.name, plan.target.name
+    steps = [
+        Step(f"to finish the move to the {target} cluster", command(target)),
+        Step(f"to return to the {source} cluster", command(source)),
+        Step("if the cluster that you are leaving cannot be stopped or read, add --force"),
+    ]
+    advice = Advice(steps, is_decision=True).render()
+    try:
+        yield
+    except OpsError as error:
+        raise OpsError(f"{situation}: {error.what}", advice) from None
+    except BaseException:  # Ctrl-C, for example
+        say(str(OpsError(situation, advice)), "red")
+        raise
+
+
+def _report(plan: Plan, seconds: float, command: Command) -> None:
+    say(f"The users and the workers are on the {plan.target.name} cluster.")
+    if not plan.reaches_source:
+        rerun = command(plan.target.name)
+        say(f"If the {plan.source.name} cluster responds again, stop its workers at once: {rerun}")
+    elif plan.is_down:
+        say(f"Users were affected since the earlier run. This one took {duration(seconds)}.")
+    elif not plan.is_switched:
+        say(f"Users were affected for {duration(seconds)}.")
+    say(f"Now record that in Pulumi's state: {suggest.ops('repair')}")
