@@ -21,7 +21,7 @@ from honeydue.release.planning import targets
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.plan import Plan
 from honeydue.release.report import ending, failure
-from honeydue.release.report.next_steps import rollback_command
+from honeydue.release.report.next_steps import fixing_forward, rollback_command
 from ops.cluster.production_state import read_production
 from ops.frame import Outcome
 from ops.pulumi.stack import Stack
@@ -91,7 +91,7 @@ def _require_no_danger(plan: Plan, command: str) -> None:
     choices = [
         *dict.fromkeys(danger.alternative for danger in plan.dangers if danger.alternative),
         *safer_steps(plan),
-        Step("to deploy a fix, commit it or correct the setting, then", suggest.ops("deploy")),
+        fixing_forward(),
         Step("to roll back anyway", f"{command} --allow-danger"),
     ]
     raise OpsError(
