@@ -17,7 +17,7 @@ from honeydue.clients.kubernetes.client import ALL_NAMESPACES
 from honeydue.clients.kubernetes.cluster import Cluster, Node
 from honeydue.clients.kubernetes.lock import LockHolder, current
 from honeydue.clients.kubernetes.objects import in_app_namespace
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, node_names
 from honeydue.config.models.services import Services
 from honeydue.diagnostics import urls
 from honeydue.diagnostics.diagnosis import Objects
@@ -122,7 +122,7 @@ def _read_cluster(readings: Readings, cluster: Cluster) -> None:
         raise readings.survey.cluster_error
     missing = {
         name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
-        for name in readings.stack.outputs()["nodes"]
+        for name in node_names(readings.stack.outputs())
     }
     readings.nodes = list({**missing, **readings.survey.nodes}.values())
     readings.objects = _read_objects(cluster)

@@ -192,7 +192,7 @@ def etcd_members(operator: Operator) -> list[str]:
     keys = disk.path(f"{boot.TLS}/etcd")
     ca = Pair(keys / "server-ca.crt", keys / "server-ca.key")
     client = Pair(keys / "client.crt", keys / "client.key")
-    address = operator.output("nodes")["honeydue-1"].split()[0]
+    address = operator.addresses()["honeydue-1"]
     members = Etcd(address, ETCD_PORT, tls_context(ca, client)).members()
     return sorted(member.get("name", "").rpartition("-")[0] for member in members)
 

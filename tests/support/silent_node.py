@@ -75,11 +75,7 @@ def cut_off(operator: Operator, node: str, requests: int = 1000) -> Outage:
     tls = ssl.create_default_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     tls.load_cert_chain(home.edge_ca.with_name("edge.crt"), home.edge_ca.with_name("edge.key"))
-    survivors = [
-        description.split()[0]
-        for name, description in operator.output("nodes").items()
-        if name != node
-    ]
+    survivors = [address for name, address in operator.addresses().items() if name != node]
     zero = time.monotonic() + LEAD_SECONDS
 
     def post(address: str) -> Post:
