@@ -71,6 +71,7 @@ INVALID_TOKEN = (
 )
 PUBLIC = "nginx:1.29@sha256:1f2e"
 NODES = "0/3 nodes are available: "
+CRASHED = crash(2, 1)["status"]["containerStatuses"][0]["lastState"]
 CASES: dict[str, list[Json]] = {
     "all is well": [runs(3600, ready=True), node("True")],
     "pull: the token has expired": [pull(INVALID_TOKEN)],
@@ -106,6 +107,8 @@ CASES: dict[str, list[Json]] = {
         runs(20, restartCount=1, lastState={"terminated": {"exitCode": 137}}),
         event("Killing", "Container api failed startup probe, will be restarted"),
     ],
+    "crash: it runs again, and may crash again": [runs(5, restartCount=4, lastState=CRASHED)],
+    "start: it has recovered, and is migrating": [runs(40, restartCount=4, lastState=CRASHED)],
     "start: has just begun": [runs(30)],
     "start: waits for the migration lock": [runs(200)],
     "not ready: 503": unready("HTTP probe failed with statuscode: 503"),
