@@ -18,6 +18,8 @@ SPEC_HASH: Final = "honeydue.com/spec-hash"
 CHANGED_BY: Final = "honeydue.com/revision"
 """The annotation with the release history's number for the deploy that last changed a workload.
 """
+CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
+"""The annotation that `kubectl rollout history` lists beside each of Kubernetes' own revisions."""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
 
 After = Sequence[pulumi.Input[pulumi.Resource]]
@@ -49,6 +51,13 @@ def revision_annotation(
         return str(old.get(CHANGED_BY, 0) if new_hash == old.get(SPEC_HASH) else revision)
 
     return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
+
+
+def change_cause(revision: pulumi.Input[str] | None, code: str) -> pulumi.Input[str]:
+    """Name our revision too, because several can share a commit, and differ in their secrets."""
+    if revision is None:
+        return code
+    return pulumi.Output.concat("honeydue revision ", revision, ", ", code)
 
 
 def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
