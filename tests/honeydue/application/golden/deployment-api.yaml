@@ -6,7 +6,7 @@ metadata:
     honeydue.com/image-tag: 237c6b8
     honeydue.com/revision: '1'
     honeydue.com/spec-hash: 7e6ae94a27
-    kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
+    kubernetes.io/change-cause: honeydue revision 1, commit 237c6b8
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
