@@ -43,8 +43,7 @@ def can_undo(deploy: Revision | None, before: History) -> bool:
     """Return True if a deploy began to change services without success, and a rollback may help."""
     if not deploy or not deploy.has_started or deploy.is_deployed:
         return False
-    # The operator must decide how to continue after a failed rollback or repair.
-    return not any(run.source and run.has_failed for run in before.unfinished)
+    return not targets.failed_redeploy(before)  # After that, the operator must decide.
 
 
 def roll_back(stack: Stack, error: OpsError, command: str, skipped: Collection[str]) -> Outcome:
