@@ -81,19 +81,46 @@ entries() { pg_restore --list database | { grep -E "^[0-9]+; [0-9]+ [0-9]+ ($1) 
 
 try() { query --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse "$@"; }
 
+# Print how the server confirms this SQL: with `COPY 5` for five rows, or with a sequence's value.
+confirmation() {
+  awk '
+    first && $0 == "\\." { print "COPY " NR - first }
+    !first && / FROM stdin;$/ { first = NR + 1 }
+    !first && sub(/, (true|false)\);$/, "") { print $NF }'
+}
+
+# Load the one table or sequence in `list` into $1. Fail unless the server confirms all of it.
+# psql stops on error, or a failed COPY's rows would run as commands.
+load() {
+  sql --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 --set=QUIET=off --output=replies || return 1
+  [ "$(tail -n 1 replies)" = "$(sql --use-list=list | confirmation)" ]
+}
+
+# Load each entry of the type $2 into $1, and print those that fail, as $3 and their names.
+# The dump defines the application's tables and sequences, but has only the data of an extension's.
+load_each() {
+  entries 'TABLE|SEQUENCE' | cut -d ' ' -f 4- > defined
+  entries "$2" | while IFS= read -r entry; do
+    printf '%s\n' "$entry" > list
+    if load "$1"; then continue; fi
+    name=${entry#* "$2" } # schema, name and owner
+    if grep -qxF "${2% *} $name" defined; then
+      printf 'missing: %s\n' "$3 ${name% *}"
+    else
+      printf 'skipped, managed by the provider or an admin: %s\n' "$3 ${name% *}"
+    fi
+  done
+}
+
 # Load the dump into $1, continuing after errors: `compare` decides whether the result is complete.
-# Each table gets its own psql that stops on error, or a failed COPY's rows would run as commands.
 fill() {
   sed '/^CREATE/d' settings | try --set=into="$1"
   sql --no-privileges --section=pre-data | try --dbname="$1"
-  entries 'TABLE DATA' | while IFS= read -r entry; do
-    printf '%s\n' "$entry" > list
-    sql --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 || true
-  done
-  entries 'SEQUENCE SET' > list
-  sql --use-list=list | try --dbname="$1"
+  load_each "$1" 'TABLE DATA' 'the rows of' > failed-loads
+  load_each "$1" 'SEQUENCE SET' 'the value of the sequence' >> failed-loads
   pg_restore --list --section=data database | grep -vE ' (TABLE DATA|SEQUENCE SET) ' > list
-  sql --no-privileges --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 # large objects
+  sql --no-privileges --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 ||
+    echo 'missing: large objects' >> failed-loads
   sql --no-privileges --section=post-data | try --dbname="$1"
   entries 'ACL|DEFAULT ACL' > list
   sql --use-list=list | try --dbname="$1"
@@ -135,39 +162,10 @@ missing_settings() {
   ' restored.settings allowed settings
 }
 
-# Print the row counts and sequence values that differ between the dump and the database $1.
-# Missing tables are skipped, because `missing_objects` reports them or their extension.
-missing_rows() {
-  pg_restore --data-only --file=- database | awk -v q="'" '
-    function literal(text) { gsub(q, q q, text); return q text q }
-    table != "" { if ($0 == "\\.") table = ""; else rows[table]++; next }
-    /^SET client_encoding/ { print }
-    /^COPY / {
-      header = $0
-      while (header !~ / FROM stdin;$/ && (getline line) > 0) header = header "\n" line
-      match(header, /^COPY ("[^"]*"|[^ "])+/)
-      table = substr(header, 6, RLENGTH - 5)
-    }
-    sub(/^SELECT pg_catalog.setval\(/, "") && sub(/, true\);$/, "") && match($0, /, -?[0-9]+$/) {
-      name = substr($0, 1, RSTART - 1)
-      print "SELECT " literal("missing: the value of the sequence ") " || " name " FROM pg_class" \
-        " WHERE oid = to_regclass(" name ") AND CASE WHEN oid = to_regclass(" name ") THEN" \
-        " pg_sequence_last_value(oid) IS DISTINCT FROM " substr($0, RSTART + 2) " END;"
-    }
-    END {
-      count = "SELECT concat(%1$L, %2$s - count(*), %3$L) FROM %4$s %5$s HAVING count(*) < %2$s"
-      for (table in rows) # The rows of some partitions are loaded through their parent.
-        print "SELECT format(" literal(count) ", " literal("missing: ") ", " rows[table] ", " \
-          literal(" of " rows[table] " rows of " table) ", CASE WHEN relkind <> " literal("p") \
-          " THEN " literal("ONLY") " END, oid::regclass) FROM pg_class" \
-          " WHERE oid = to_regclass(" literal(table) ") \\gexec"
-    }' | query --dbname="$1" --command='SET statement_timeout = 0' --file=-
-}
-
 # Print what was not restored to $1. Set `is_complete` if all of it belongs to the hosting provider.
 compare() {
   pg_dump --format=custom --section=pre-data --section=post-data --file=restored.schema "$1"
-  { missing_objects; missing_settings; missing_rows "$1"; } > differences
+  { missing_objects; missing_settings; cat failed-loads; } > differences
   sort differences
   is_complete=$(grep -q '^missing' differences || echo yes)
 }
