@@ -60,6 +60,9 @@ NoVerify = Annotated[
         "--no-verify", help="Skip the canary check and the observation period after the rollout."
     ),
 ]
+CodeOnly = Annotated[
+    bool, typer.Option("--code-only", help="Roll back only the images, not the settings.")
+]
 AsJson = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 BreakLock = Annotated[

@@ -26,6 +26,7 @@ from honeydue.errors import OpsError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History
 from honeydue.release.history.store import read_history
+from honeydue.release.planning import switch_marker
 from honeydue.release.verification import smoke_test
 from honeydue.release.verification.expectations import required_logins
 from honeydue.release.workloads import rollout
@@ -64,6 +65,7 @@ class Readings:
     drifts: Sequence[detection.Drift] = ()
     nodes: Sequence[Node] = ()
     operation: LockHolder | None = None
+    switch: switch_marker.Switch | None = None
     maintenance: MaintenancePlan | None = None
     forged: ForgedPlanError | None = None
 
@@ -129,6 +131,7 @@ def _read_cluster(readings: Readings, cluster: Cluster) -> None:
     own = list(filter(in_app_namespace, readings.objects.deployments))
     readings.history = readings.history.with_newest_in_cluster(rollout.newest_revision(own))
     readings.operation = current(cluster)
+    readings.switch = switch_marker.read(cluster)
     try:
         readings.maintenance = unfinished(cluster)
     except ForgedPlanError as error:

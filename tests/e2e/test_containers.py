@@ -1,7 +1,7 @@
 """A day with real images in real containers, on three nodes that enforce network policies.
 
-The operator changes ports and names under traffic, and adds a third-party application. Then Redis
-loses its pod, and later its node.
+The operator changes ports and names under traffic, and adds a third-party application, whose
+database is then switched to a backup. Then Redis loses its pod, and later its node.
 """
 
 from __future__ import annotations
@@ -12,9 +12,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
+from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
+import httpx
 import pytest
 import yaml
 
@@ -31,7 +33,7 @@ from tests.support.actions import KUBECTL, SERVICES, SET, UP, change, objects, o
 from tests.support.operator import OPS, Operator
 from tests.support.releases import USERS
 from tests.support.silent_node import REDIS_CLI, node_of, queued_tasks, wait_for_the_standby
-from tests.support.user import User
+from tests.support.user import User, repeating
 
 NEWS: Final = "news.honeydue.test"
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
@@ -161,14 +163,46 @@ def test_a_third_party_application_runs_with_its_documented_config(
         assert terminal.process.wait() == 0
     assert "her-password" not in text
     with user.browser(NEWS) as browser:
-        form = re.findall(r'name="(csrf)" value="(.*?)"', browser.get("/").text)
-        credentials = {"username": "anna", "password": "her-password", **dict(form)}
-        assert browser.post("/login", data=credentials).status_code == 302
+        log_in(browser)
     lines = output_of(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
     assert "username=anna" in lines
 
     operator.must(*KUBECTL, "create", "job", "now", "--from=cronjob/cleanup")
     operator.must(*KUBECTL, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
+
+
+def test_a_killed_database_switch_leaves_each_acknowledged_write_in_exactly_one_database(
+    operator: Operator, user: User
+) -> None:
+    """The writer creates categories in Miniflux. Its session is in the backup, so it survives."""
+    server = database.Postgres(operator.home / "database")
+    revision = str(operator.revisions()[-1]["number"])
+    switch = (*OPS, "database", "switch", "restored", "--to", revision, "--yes")
+    operator.must(*REDIS_CLI, "SET", "session", "of the old data")
+    with user.browser(NEWS) as browser:
+        log_in(browser)
+        token = csrf_token(browser, "/category/create")
+        output_of(operator, *OPS, "database", "backup")
+        output_of(operator, *OPS, "database", "restore", "latest", "restored", "--yes")
+        with creating_categories(browser, token) as acknowledged:
+            user.soon(lambda: len(acknowledged) > 5)
+            operator.kill_at("is stopping", *switch)
+            operator.kill_at("emptying Redis", *switch)
+            assert "ops database switch restored" in output_of(operator, *UP, code=1)
+            output = output_of(operator, *switch)
+            so_far = len(acknowledged)
+            user.soon(lambda: len(acknowledged) > so_far + 5)
+
+    def written_to(name: str) -> list[str]:
+        titles = server.query("SELECT title FROM categories ORDER BY id", database=name).split()
+        return [title for title in titles if title in acknowledged]
+
+    old, new = written_to(re.findall(r"replaced_\w+", output)[0]), written_to(database.NAME)
+    assert old + new == acknowledged, "each write is in one database, and none overtakes another"
+    assert min(len(old), len(new)) > 5
+    assert "old data" not in operator.must(*REDIS_CLI, "GET", "session")
+    assert not objects(operator, "cronjobs")["cleanup"]["spec"]["suspend"]
+    assert operator.changes() == {}
 
 
 def test_the_redis_standby_accumulates_no_zombie_processes(operator: Operator) -> None:
@@ -197,6 +231,32 @@ def test_redis_keeps_its_tasks_when_its_node_goes_silent(operator: Operator, use
     # Replication is asynchronous, so the tasks of the last second may be lost.
     assert len(outage.lost(queued_tasks(operator))) <= silent_node.PER_SECOND
     operator.rehearsal("reconnect", node)
+
+
+def csrf_token(browser: httpx.Client, page: str) -> str:
+    return str(re.findall(r'name="csrf" value="(.*?)"', browser.get(page).text)[0])
+
+
+def log_in(browser: httpx.Client) -> None:
+    form = {"username": "anna", "password": "her-password", "csrf": csrf_token(browser, "/")}
+    assert browser.post("/login", data=form).status_code == 302
+
+
+@contextmanager
+def creating_categories(browser: httpx.Client, token: str) -> Iterator[list[str]]:
+    """Write to Miniflux while the block runs. Yield the titles that it has acknowledged."""
+    acknowledged: list[str] = []
+    numbers = count()
+
+    def create() -> None:
+        form = {"title": f"write-{next(numbers)}", "csrf": token}
+        with suppress(httpx.TransportError):
+            response = browser.post("/category/save", data=form, timeout=10)
+            if response.headers.get("Location") == "/categories":
+                acknowledged.append(form["title"])
+
+    with repeating(create, pause=0.1):
+        yield acknowledged
 
 
 def documented_miniflux(image: str) -> dict[str, Any]:

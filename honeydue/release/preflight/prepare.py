@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -51,8 +52,17 @@ class Preflight:
     move: move_state.MoveState
 
     @property
+    def stopped(self) -> Sequence[str]:
+        """The services that must not run pods or scheduled jobs, whatever their settings."""
+        if self.plan.stops_all_services:
+            return list(self.plan.settings.services)
+        return self.move.stopped
+
+    @property
     def hosts(self) -> set[str]:
-        """The public hosts, except those that the old cluster of a move still serves."""
+        """The public hosts that must respond. The old cluster of a move may still serve others."""
+        if self.plan.stops_all_services:
+            return set()
         return self.plan.release.hosts - set(self.move.hosts)
 
     @property

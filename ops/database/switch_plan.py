@@ -1,0 +1,169 @@
+"""Decides which steps of a database switch remain, and describes them. It changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from honeydue import suggest
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.config import changes
+from honeydue.errors import OpsError
+from honeydue.production.application.database.jobs import libpq_variables
+from honeydue.release.planning.plan import Plan
+from honeydue.release.planning.switch_marker import Progress, Switch
+from honeydue.release.report.summary import Line
+from ops.database import downtime
+from ops.database.server import Catalog, Server
+
+
+@dataclass(frozen=True)
+class SwitchPlan:
+    switch: Switch
+    """The marker to write once the operator has answered `question`."""
+    rollback: Plan
+    server: Server
+    catalog: Catalog | None
+    """None for a restore at the vendor."""
+    question: str = "Switch the database?"
+
+    @property
+    def waits_for_the_vendor(self) -> bool:
+        return not self.switch.restored and self.switch.progress < Progress.DATA_REPLACED
+
+    @property
+    def empties_redis(self) -> bool:
+        """Never after a service has started, which may have queued tasks for the new data."""
+        return not self.switch.keep_redis and self.switch.progress < Progress.READY_TO_START
+
+
+def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | None) -> SwitchPlan:
+    """Plan the `wanted` switch, which resumes or supersedes an `earlier` one. Raises OpsError."""
+    if rollback.settings.move:
+        what = "the old cluster of the move may use the database, and a switch cannot stop it"
+        raise OpsError(what, f"finish the move first: {suggest.ops('move')}")
+    _require_the_deployed_address(rollback, wanted)
+    server = _server(cluster, rollback)
+    if not wanted.restored:
+        return _plan_at_the_vendor(server, rollback, wanted, earlier)
+
+    if wanted.restored == server.live:
+        at_the_vendor = wanted.model_copy(update={"restored": ""})
+        raise OpsError(
+            f"{server.live} is the database in use",
+            f"specify the restored one. For a restore in place: {at_the_vendor.command}",
+        )
+    catalog = server.catalog(wanted.restored)
+    earlier = _with_any_rename(earlier, server, catalog) if earlier else None
+    is_the_same = earlier and earlier.restored == wanted.restored
+    if earlier and is_the_same and earlier.progress >= Progress.DATA_REPLACED:
+        return SwitchPlan(_resumed(earlier, wanted), rollback, server, catalog)
+
+    if wanted.restored not in catalog.oids:
+        raise OpsError(
+            f"the database {wanted.restored} does not exist. After a switch, it is {server.live}",
+            f"to list the databases: {suggest.ops('database psql -- --list')}",
+        )
+    server.require_permission(catalog, wanted.restored)
+    server.require_tables(wanted.restored)
+    found = {
+        "restored_oid": catalog.oids[wanted.restored],
+        "kept_as": _unused_name(catalog) if server.live in catalog.oids else "",
+        "follows_another": bool(earlier and earlier.has_replaced_data),
+    }
+    return SwitchPlan(wanted.model_copy(update=found), rollback, server, catalog)
+
+
+def _plan_at_the_vendor(
+    server: Server, rollback: Plan, wanted: Switch, earlier: Switch | None
+) -> SwitchPlan:
+    if earlier and earlier.restored:
+        what = f"the switch to {earlier.restored} is unfinished, so specify that database"
+        raise OpsError(what, earlier.advice.render())
+    if not earlier or earlier.progress is Progress.BEGUN:
+        return SwitchPlan(wanted, rollback, server, None, "Stop every service?")
+    server.require_tables(server.live)
+    if earlier.progress is Progress.WAITING_FOR_THE_VENDOR:
+        switch = wanted.model_copy(update={"progress": Progress.DATA_REPLACED})
+        return SwitchPlan(switch, rollback, server, None, "Has your vendor finished the restore?")
+    return SwitchPlan(_resumed(earlier, wanted), rollback, server, None)
+
+
+def require_unchanged_data(cluster: Cluster, rollback: Plan, switch: Switch) -> None:
+    """Raise OpsError if this switch has replaced the data, so that it cannot be given up."""
+    if switch.restored and not switch.has_replaced_data:
+        server = _server(cluster, rollback)
+        switch = _with_any_rename(switch, server, server.catalog(switch.restored))
+    if switch.has_replaced_data:
+        what = "the data has already been replaced, so the deployed release must not start on it"
+        raise OpsError(what, switch.advice.render())
+
+
+def _require_the_deployed_address(rollback: Plan, wanted: Switch) -> None:
+    deployed, address = rollback.history.kept[-1], rollback.release.database
+    if not deployed.database:
+        raise OpsError(f"{deployed} has no database", "docs/services.md#the-database")
+    if address == deployed.database:
+        return
+    what = f"those settings use {address or 'no database'}, but {deployed} uses {deployed.database}"
+    if wanted.code_only:
+        raise OpsError(what, "rerun the command without --code-only")
+    raise OpsError(what, str(wanted.keeping_the_settings))
+
+
+def _server(cluster: Cluster, rollback: Plan) -> Server:
+    """Log in as the services will, but bypass a pooler even if that revision did not know how."""
+    login = libpq_variables(rollback.settings)
+    if direct := changes.value(rollback.history.config, changes.DIRECT_HOST):
+        host, _, port = direct.partition(":")
+        login |= {"PGHOST": host, "PGPORT": port or rollback.settings.connection["port"]}
+    return Server(cluster, login)
+
+
+def _with_any_rename(switch: Switch, server: Server, catalog: Catalog) -> Switch:
+    """Correct the progress of a switch that was killed between its rename and noting that."""
+    if switch.progress is Progress.BEGUN and catalog.oids.get(server.live) == switch.restored_oid:
+        return switch.model_copy(update={"progress": Progress.DATA_REPLACED})
+    return switch
+
+
+def _resumed(earlier: Switch, wanted: Switch) -> Switch:
+    """Return the `earlier` switch, which has replaced the data, with the arguments of `wanted`."""
+    changed = wanted.model_dump(include={"revision", "code_only", "keep_redis", "allow_danger"})
+    if earlier.keep_redis and not wanted.keep_redis:
+        changed["progress"] = Progress.DATA_REPLACED
+    return earlier.model_copy(update=changed)
+
+
+def _unused_name(catalog: Catalog) -> str:
+    name = f"replaced_{datetime.now(UTC):%Y%m%d_%H%M%S}"
+    while name in catalog.oids:
+        name += "_2"
+    return name
+
+
+def describe(cluster: Cluster, plan: SwitchPlan) -> Iterator[Line]:
+    switch, live = plan.switch, plan.server.live
+    if switch.progress < Progress.READY_TO_START:
+        yield "downtime", "every service but Redis will be stopped until the switch has finished"
+
+    if plan.waits_for_the_vendor:
+        yield "data", f"you will then restore {live} at your vendor, and rerun this command"
+    elif not switch.restored:
+        yield "data", f"{live} must have been restored at your vendor"
+    elif switch.progress >= Progress.DATA_REPLACED:
+        yield "data", f"{switch.restored} has already been renamed to {live}"
+    else:
+        yield "data", f"{switch.restored} will be renamed to {live}"
+    if switch.kept_as:
+        yield "", f"later writes stay in the old database, which is kept as {switch.kept_as}"
+
+    if not (downtime.has_own_redis(cluster) or downtime.managed_redis(plan.rollback.settings)):
+        return
+    if plan.empties_redis:
+        yield "Redis", "will lose all sessions, caches, and queued and scheduled tasks"
+    elif switch.keep_redis:
+        yield "Redis", "will be kept, so a session or a task may point to another user's ID"
+    else:
+        yield "Redis", "was already emptied"

@@ -1,0 +1,191 @@
+"""Test the SQL of `ops database switch` on a real PostgreSQL, also behind a real PgBouncer."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from rehearsal.database import Postgres
+from rehearsal.tools import cache
+from rehearsal.tools.binaries import SERVERS, path
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_switch import GOOD, SWITCH, Damaged
+from tests.support.pooler import pgbouncer
+
+pytestmark = pytest.mark.gate
+
+ROLE: Final = "app"
+
+
+def psql(
+    address: Mapping[str, str], login: Mapping[str, str], arguments: Sequence[str]
+) -> tuple[int, str]:
+    variables = {key: login[key] for key in ("PGUSER", "PGDATABASE")}
+    done = subprocess.run(
+        ["psql", *arguments], env={"PATH": path(), **address, **variables},
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+    )  # fmt: skip
+    return done.returncode, done.stdout
+
+
+def create(server: Postgres, name: str, contents: str) -> None:
+    quoted = name.replace('"', '""')
+    server.admin(f'CREATE DATABASE "{quoted}" OWNER {ROLE}')
+    server.query(f"CREATE TABLE notes AS SELECT '{contents}' AS note", database=name, user=ROLE)
+
+
+def notes_in(server: Postgres, name: str) -> str:
+    return server.query("TABLE notes", database=name, user=ROLE)
+
+
+@contextmanager
+def session(server: Postgres, role: str, database: str) -> Iterator[subprocess.Popen[str]]:
+    command = ["psql", "--no-align", "--tuples-only", f"--username={role}", database]
+    with subprocess.Popen(
+        command, env={"PATH": path(), **server.address}, text=True,
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+    ) as client:  # fmt: skip
+        assert is_connected(client)
+        yield client
+
+
+def is_connected(client: subprocess.Popen[str]) -> bool:
+    assert client.stdin
+    assert client.stdout
+    print("SELECT 1;", file=client.stdin, flush=True)
+    return client.stdout.readline() == "1\n"
+
+
+@pytest.fixture(scope="module")
+def postgres(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Postgres]:
+    cache.make(SERVERS)
+    with Postgres(tmp_path_factory.mktemp("server")) as server:
+        server.admin(f"CREATE ROLE {ROLE} LOGIN; CREATE ROLE metabase LOGIN")
+        yield server
+
+
+@pytest.fixture
+def server(postgres: Postgres) -> Iterator[Postgres]:
+    postgres.admin(f"ALTER ROLE {ROLE} CREATEDB")
+    postgres.admin("GRANT CONNECT ON DATABASE postgres, template1 TO PUBLIC")
+    create(postgres, "app", "damaged")
+    create(postgres, "restored", "restored")
+    yield postgres
+    ours = "SELECT quote_ident(datname) FROM pg_database WHERE datname !~ '^(template|postgres)'"
+    for name in postgres.query(ours, database="postgres", user="postgres").splitlines():
+        postgres.admin(f"DROP DATABASE {name} WITH (FORCE)")
+
+
+@pytest.fixture(autouse=True)
+def damaged(prod: FakeProduction, server: Postgres, monkeypatch: pytest.MonkeyPatch) -> Damaged:
+    monkeypatch.chdir(prod.folder)
+    damaged = Damaged(prod)
+    damaged.psql = partial(psql, server.address)
+    return damaged
+
+
+def test_a_killed_switch_swaps_once_and_keeps_the_old_data(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    name = "It's-\"$$Restored"
+    create(server, name, "restored too")
+    command = f"database switch {name} --to {GOOD} --yes"
+    damaged.kill_at("rename", command=command)
+    prod.refuses("database switch --abort --yes", "already been replaced")
+
+    assert prod.ops(command) == 0
+
+    assert notes_in(server, "app") == "restored too"
+    assert notes_in(server, re.findall(r"replaced_\w+", prod.output)[0]) == "damaged"
+
+
+def test_a_dropped_database_is_replaced(prod: FakeProduction, server: Postgres) -> None:
+    server.admin("DROP DATABASE app")
+    assert prod.ops(SWITCH) == 0
+    assert notes_in(server, "app") == "restored"
+
+
+@pytest.mark.parametrize(
+    ("statement", "cause"),
+    [
+        (f"ALTER ROLE {ROLE} NOCREATEDB", "may not create databases"),
+        ("ALTER DATABASE app OWNER TO postgres", "does not own the database app"),
+        ("ALTER DATABASE restored OWNER TO postgres", "does not own the database restored"),
+        ("REVOKE CONNECT ON DATABASE postgres, template1 FROM PUBLIC", "a maintenance database"),
+    ],
+)
+def test_a_missing_permission_is_refused_with_the_statement_that_grants_it(
+    prod: FakeProduction, damaged: Damaged, server: Postgres, statement: str, cause: str
+) -> None:
+    server.admin(statement)
+    prod.refuses(SWITCH, cause)
+    assert damaged.events == []
+
+    server.admin(re.findall("as an admin: (.*)", prod.output)[0])
+
+    assert prod.ops(SWITCH) == 0
+
+
+def test_either_maintenance_database_will_do(prod: FakeProduction, server: Postgres) -> None:
+    server.admin("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
+    assert prod.ops(SWITCH) == 0
+
+
+def test_a_database_without_tables_is_refused(prod: FakeProduction, server: Postgres) -> None:
+    server.query("DROP TABLE notes", database="restored", user=ROLE)
+    prod.refuses(SWITCH, "has no tables")
+
+
+def test_another_roles_session_is_named_and_neither_database_is_renamed(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    with session(server, "metabase", "restored") as client:
+        assert prod.ops(SWITCH) == 4
+        assert is_connected(client)
+    assert re.search(r"pid \d+ of the role metabase on restored \(psql\)", prod.output)
+    assert (notes_in(server, "app"), "flush" in damaged.events) == ("damaged", False)
+
+    assert prod.ops(SWITCH) == 0
+
+    assert notes_in(server, "app") == "restored"
+
+
+def test_it_ends_the_roles_sessions_only_on_the_two_databases(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    create(server, "staging", "staging")
+    with session(server, ROLE, "app"), session(server, ROLE, "staging") as elsewhere:
+        assert prod.ops(SWITCH) == 0
+        assert is_connected(elsewhere)
+
+
+@pytest.mark.parametrize("has_a_direct_host", [True, False])
+def test_a_poolers_idle_sessions_neither_block_it_nor_reach_the_old_data(
+    prod: FakeProduction,
+    damaged: Damaged,
+    server: Postgres,
+    tmp_path: Path,
+    has_a_direct_host: bool,
+) -> None:
+    def read_through_the_pooler(database: str) -> tuple[int, str]:
+        login = {"PGUSER": ROLE, "PGDATABASE": database}
+        return psql(pooler, login, ["--no-align", "--tuples-only", "--command=TABLE notes"])
+
+    with pgbouncer(server, tmp_path, ROLE) as pooler:
+        if not has_a_direct_host:
+            damaged.psql = partial(psql, pooler)
+        assert read_through_the_pooler("app") == (0, "damaged\n")
+        assert read_through_the_pooler("restored") == (0, "restored\n")
+        idle = "SELECT count(*) FROM pg_stat_activity WHERE datname IN ('app', 'restored')"
+        assert server.query(idle, database="postgres", user="postgres") == "2"
+
+        assert prod.ops(SWITCH) == 0
+
+        assert read_through_the_pooler("app") == (0, "restored\n")
