@@ -38,11 +38,11 @@ def commands(stack: str, added: Additions) -> list[str]:
 
 def additions(stack: str, config: Config, declared: Services) -> Additions:
     """Return the settings that give each pod the variables and ports that it had."""
-    if not value(config, PRESET) or not _with_stage("api", declared):
+    if not _applies(config, declared):
         return {}
     given = _plain_variables(config)
     variables = _defaults(stack, config, declared) | given
-    public = {name: text for name, text in variables.items() if name.startswith("NEXT_PUBLIC_")}
+    public = build_arguments(stack, config, declared)
     added: Additions = {
         ("environment", name): variables[name]
         for name in variables
@@ -52,6 +52,17 @@ def additions(stack: str, config: Config, declared: Services) -> Additions:
         for place, text in _of_a_service(service, variables, public):
             added["services", service.name, *place] = text
     return added
+
+
+def build_arguments(stack: str, config: Config, declared: Services) -> dict[str, str]:
+    """Return the variables that version 3.6 also passed to every build of the application."""
+    variables = _defaults(stack, config, declared) if _applies(config, declared) else {}
+    variables |= _plain_variables(config)
+    return {name: text for name, text in variables.items() if name.startswith("NEXT_PUBLIC_")}
+
+
+def _applies(config: Config, declared: Services) -> bool:
+    return bool(value(config, PRESET) and _with_stage("api", declared))
 
 
 def _plain_variables(config: Config) -> dict[str, str]:

@@ -50,6 +50,11 @@ def replacement(place: Place) -> str:
     return _REMOVED.get(_without_the_service(place), "")
 
 
+def was_in_3_6(unknown: Place) -> bool:
+    """Return True if version 3.6 knew this unknown setting. It accepted any middleware."""
+    return bool(replacement(unknown)) or unknown[2:3] == ("middlewares",)
+
+
 def equivalent(place: Place) -> str:
     """Return what to write instead of a field of Compose, Fly or Render, or else ""."""
     return _OF_OTHER_TOOLS.get(_without_the_service(place), "")
