@@ -11,6 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from typing import Final
 
 from honeydue import suggest
@@ -51,11 +52,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
     began = time.monotonic()
     unfinished = f"the users are on the {target.name} cluster, but the move is unfinished"
     with _explaining(unfinished if plan.is_switched else _DOWN, plan, command):
-        if plan.reaches_source:
-            with phase(f"stopping the {source.name} cluster"):
-                warning = _stop_the_source(plan)
-            if warning:
-                say(f"warning: {warning}", "yellow")
+        last_runs = _stop_the_source(plan)
         if plan.copies_redis:
             with phase("copying Redis"):
                 redis.copy(source, target)
@@ -64,6 +61,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
             cloudflare.rename(move_records.renames(records, zone, settings.hosts, target.name))
     with _explaining(unfinished, plan, command):
         with phase("starting the workers"):
+            target.skip_runs(until=last_runs)
             target.start()
         with phase("checking the public URLs"):
             seconds = 3 * urls.TIMEOUT_SECONDS
@@ -93,26 +91,36 @@ def _prepare(stack: Stack, plan: Plan) -> None:
         with phase("testing the new cluster"):
             results = trial.run(target.cluster, plan.settings)
         _require_working(results, "nothing was moved: the new cluster failed the smoke test")
+        if not any(result.is_required for result in results):
+            say("warning: no service has a smokeTest, so the database was not tested.", "yellow")
 
 
-def _stop_the_source(plan: Plan) -> str:
-    """Return a warning if that has failed, and the move is forced."""
-    if not plan.force:
-        plan.source.stop(sides.WAIT_SECONDS)
-        return ""
+def _stop_the_source(plan: Plan) -> dict[str, datetime]:
+    """Return its `last_runs`, or none if the move is forced to continue without them."""
+    if not plan.reaches_source:
+        return {}
     try:
-        plan.source.stop(FORCED_WAIT_SECONDS)
+        with phase(f"stopping the {plan.source.name} cluster"):
+            plan.source.stop(FORCED_WAIT_SECONDS if plan.force else sides.WAIT_SECONDS)
+            return plan.source.last_runs()
     except OpsError as error:
-        return f"{error.what}. Tasks may be left behind, or may run twice."
-    return ""
+        if not plan.force:
+            raise
+        say(f"warning: {error.what}. Tasks may be left behind, or may run twice.", "yellow")
+        return {}
 
 
 def _require_working(results: list[urls.UrlResult], what: str) -> None:
     say(url_table(results))
     for result in results:
         if problem := result.error or (result.is_required and result.blocked):
-            fix = f"correct that, and rerun the command. To see the errors: {suggest.ops('logs')}"
-            raise OpsError(f"{what}: {result.url}: {problem}", fix)
+            nodes = suggest.pulumi("stack output nodes")
+            steps = [
+                Step("to see the application's errors", suggest.ops("logs")),
+                Step("if the database has an allow list, add these addresses", nodes),
+                Step("then rerun the command"),
+            ]
+            raise OpsError(f"{what}: {result.url}: {problem}", Advice(steps).render())
 
 
 @contextmanager
