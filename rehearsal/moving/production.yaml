@@ -1,5 +1,5 @@
 # A manually built production. It has no TLS, and more than Pulumi.rehearsal.yaml declares: another
-# SECRET_KEY, a password for the admin panel, middlewares and a log collector.
+# SECRET_KEY, a password for the admin panel, middlewares, a nightly job and a log collector.
 apiVersion: v1
 kind: Namespace
 metadata: { name: honeydue }
@@ -126,6 +126,21 @@ spec:
         - name: migrate
           image: gitea.honeydue.test/admin/honeydue-api:bf1cfa9
           args: [migrate, up]
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: { name: cleanup, namespace: honeydue }
+spec:
+  schedule: 0 3 * * *
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: cleanup
+              image: gitea.honeydue.test/admin/honeydue-api:bf1cfa9
+              args: [cleanup]
 ---
 apiVersion: traefik.io/v1alpha1
 kind: Middleware
