@@ -34,8 +34,8 @@ class Plan:
     """The services that receive requests. Unlike the workers, they may run in both clusters."""
     is_switched: bool
     """True if DNS already points to the target, whose Redis therefore has the current data."""
-    stopped: set[str]
-    """The source's workloads that an earlier run has stopped."""
+    stopped: dict[str, datetime]
+    """The workloads that an earlier run has stopped, although their cluster has the users."""
     reaches_source: bool
     copies_redis: bool
     force: bool
@@ -43,9 +43,10 @@ class Plan:
     """The errors that `force` has overridden."""
 
     @property
-    def is_down(self) -> bool:
-        """True if an earlier run has left the site down."""
-        return not self.is_switched and not self.stopped.isdisjoint(self.serving)
+    def down_since(self) -> datetime | None:
+        """The time at which an earlier run has taken the site down, if it still is."""
+        times = [time for name, time in self.stopped.items() if name in self.serving]
+        return min(times, default=None)
 
     @property
     def moves_to_the_new_cluster(self) -> bool:
@@ -63,10 +64,8 @@ def make_plan(
 
     target_identity = _identity(target)
     source_identity = ""
-    stopped: set[str] = set()
     with _unless_forced(force, warnings, f"without the {source.name} cluster and its Redis"):
         source_identity = _identity(source)
-        stopped = source.stopped()
     if source_identity == target_identity:
         what = "honeydue:move.kubeconfig points to the new cluster"
         raise OpsError(what, correct_the_kubeconfig())
@@ -74,6 +73,11 @@ def make_plan(
         what = f"the {source.name} cluster has no Deployment in the namespace {NAMESPACE}"
         raise OpsError(what, correct_the_kubeconfig())
 
+    stopped: dict[str, datetime] = {}
+    if is_switched:
+        stopped = target.stopped()
+    elif source_identity:
+        stopped = source.stopped()
     copies_redis = False
     if source_identity and has_redis(settings.services) and not is_switched:
         with _unless_forced(force, warnings, "without Redis's tasks and sessions"):

@@ -8,10 +8,9 @@ and only that cluster may run workers. So a killed move can be rerun in either d
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
 from honeydue import suggest
@@ -41,7 +40,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
     settings, source, target = plan.settings, plan.source, plan.target
     cloudflare = stack.settings.cloudflare()
     _require_unchanged_dns(plan, cloudflare)
-    if plan.is_down:
+    if plan.down_since:
         with _explaining(_DOWN, plan, command):
             _prepare(stack, plan)
     else:
@@ -49,7 +48,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
     refuse_near_a_full_hour(plan)  # The prompt and the test may have taken minutes.
 
     stack.changes.append("move")
-    began = time.monotonic()
+    began = plan.down_since or datetime.now(UTC)
     unfinished = f"the users are on the {target.name} cluster, but the move is unfinished"
     with _explaining(unfinished if plan.is_switched else _DOWN, plan, command):
         last_runs = _stop_the_source(plan)
@@ -67,7 +66,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
             seconds = 3 * urls.TIMEOUT_SECONDS
             results = smoke_test.check_urls(settings.services, settings.login_header, seconds)
         _require_working(results, f"the {target.name} cluster failed the smoke test")
-    _report(plan, time.monotonic() - began, command)
+    _report(plan, (datetime.now(UTC) - began).total_seconds(), command)
 
 
 def _require_unchanged_dns(plan: Plan, cloudflare: Cloudflare) -> None:
@@ -81,7 +80,7 @@ def _require_unchanged_dns(plan: Plan, cloudflare: Cloudflare) -> None:
 def _prepare(stack: Stack, plan: Plan) -> None:
     """Make the target ready for requests, while the source still serves them."""
     target = plan.target
-    if not target.stopped().isdisjoint(plan.serving):
+    if plan.serving.intersection(target.stopped()):
         stack.changes.append("move")
     with phase(f"preparing the {target.name} cluster"):
         target.start(only=plan.serving)
@@ -147,8 +146,7 @@ def _report(plan: Plan, seconds: float, command: Command) -> None:
     if not plan.reaches_source:
         rerun = command(plan.target.name)
         say(f"If the {plan.source.name} cluster responds again, stop its workers at once: {rerun}")
-    elif plan.is_down:
-        say(f"Users were affected since the earlier run. This one took {duration(seconds)}.")
-    elif not plan.is_switched:
+    elif plan.down_since or not plan.is_switched:
         say(f"Users were affected for {duration(seconds)}.")
-    say(f"Now record that in Pulumi's state: {suggest.ops('repair')}")
+    if plan.reaches_source or plan.target.name == "new":
+        say(f"Now record that in Pulumi's state: {suggest.ops('repair')}")
