@@ -40,6 +40,8 @@ def production(
     """Provide a real Pulumi stack that runs release aaaaaaa, and point the commands at it."""
     monkeypatch.setattr(stack, "PROJECT", tmp_path)
     monkeypatch.chdir(tmp_path)
+    # Its program has no production to plan, and gets the request instead.
+    monkeypatch.setattr("ops.pulumi.engine.prepare", lambda request: request)
     monkeypatch.setenv("PULUMI_STACK", "test")
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)

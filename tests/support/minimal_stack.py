@@ -13,11 +13,11 @@ PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys
 PROGRAM = """
 import pulumi
 
-def main(request):
+def apply(request, steps):
     pulumi.export("release", pulumi.Config("honeydue").require("release"))
 
 if __name__ == "__main__":
-    main(None)
+    apply(None, None)
 """
 
 SETTINGS = """\
