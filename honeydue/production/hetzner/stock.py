@@ -10,7 +10,7 @@ from hcloud.server_types import ServerType
 from honeydue import suggest
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.models.cluster import ZONES, ClusterSettings
-from honeydue.errors import OpsError
+from honeydue.errors import NEXT_LINE, OpsError
 
 CORES: Final = 4
 MEMORY_GB: Final = 8
@@ -90,7 +90,7 @@ def how_to_order_another(
         lines.append(f"{offer.placement} ({about}): {' && '.join(commands)}")
     if not lines:
         return "Hetzner lists no alternative now. If the order fails, rerun the command later"
-    return "\n       ".join(["to order another, set one of these, and rerun the command:", *lines])
+    return NEXT_LINE.join(["to order another, set one of these, and rerun the command:", *lines])
 
 
 def exists(wanted: Placement, types: Sequence[ServerType]) -> bool:
