@@ -93,7 +93,7 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
 def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
     pods = templates(operator)
     operator.behave("api", "never-ready")
-    with operator.terminal(*DEPLOY, "--no-backup", "--skip-preview") as terminal:
+    with operator.terminal(*DEPLOY, "--no-backup") as terminal:
         terminal.wait_for("Readiness probe failed")
         terminal.process.terminate()  # It must pass that on to Pulumi, as Ctrl-C.
         text = terminal.wait_for_exit()
