@@ -79,7 +79,9 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
 
     good = operator.settings()["honeydue:release"]
     set_commit(operator, "worker", "crashes")
-    assert "put back on the earlier pods" in fails(operator, HONEYDUE_NO_BACKUP="1")
+    assert "put back on the earlier pods" in output_of(
+        operator, *UP, code=1, HONEYDUE_NO_BACKUP="1"
+    )
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
     assert versions.PREVIOUS_VERSION in output_of(operator, *ROLLBACK, code=1)
     discard_commits_after(operator, good)
