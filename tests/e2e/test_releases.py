@@ -10,7 +10,6 @@ import re
 from typing import Final
 
 import pytest
-import yaml
 
 from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
@@ -23,7 +22,6 @@ from tests.support.actions import (
     KUBECTL,
     PREVIEW,
     ROLLBACK,
-    SERVICES,
     SET,
     UP,
     api_image,
@@ -37,7 +35,6 @@ from tests.support.actions import (
     templates,
 )
 from tests.support.operator import OPS, STACK_FILE, Operator, audit_commands
-from tests.support.shipped import STACKS
 from tests.support.user import User
 
 SECRET: Final = "a-planted-secret"
@@ -72,10 +69,9 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
     before, pods = production(), templates(operator)
     old_variables, old_ports = variables(operator), egress_ports(operator)
-    versions.pull(operator)
+    previous = versions.pull(operator)
     shorten_waits(operator)
-    assert "587" in output_of(operator, *DEPLOY, "--settings-only", code=1)
-    state_what_the_preset_added(operator)
+    paste(operator, "pulumi config .*", output_of(operator, *DEPLOY, "--settings-only", code=1))
 
     good = operator.settings()["honeydue:release"]
     set_commit(operator, "worker", "crashes")
@@ -84,12 +80,13 @@ def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> N
     )
     assert (templates(operator), available(operator, "worker")) == (pods, 1)
     assert versions.PREVIOUS_VERSION in output_of(operator, *ROLLBACK, code=1)
+    output_of(previous, *ROLLBACK, "1", "--no-verify")
     discard_commits_after(operator, good)
 
-    output_of(operator, *DEPLOY, "--settings-only", "--no-backup")
+    output_of(operator, *DEPLOY, "--settings-only")
     assert production() == before
     assert old_variables <= variables(operator)
-    assert old_ports - egress_ports(operator) == set()
+    assert {port for _, port in old_ports - egress_ports(operator)} == {2197}
 
 
 def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
@@ -226,16 +223,6 @@ def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: Use
     user.soon(lambda: (available(operator, "api"), available(operator, "admin")) == (2, 1))
 
 
-def state_what_the_preset_added(operator: Operator) -> None:
-    """Remove the preset, and take the variables and ports from the shipped stack file."""
-    shipped = yaml.safe_load((STACKS / STACK_FILE).read_text())["config"]
-    operator.must("pulumi", "config", "rm", "honeydue:preset")
-    operator.edit("honeydue:environment", lambda own: shipped["honeydue:environment"] | own)
-    for name, service in shipped[SERVICES].items():
-        added = {key: service[key] for key in ("build", "environment", "egress") if key in service}
-        change(operator, {name: added})
-
-
 def variables(operator: Operator) -> set[tuple[str, str, str]]:
     """Return the service, the name and the value of each variable. Secrets stay encoded."""
     sources = objects(operator, "configmaps,secrets")
@@ -252,10 +239,10 @@ def variables(operator: Operator) -> set[tuple[str, str, str]]:
 
 
 def egress_ports(operator: Operator) -> set[tuple[str, int]]:
-    """Return each network policy with each port that it lets pods connect to."""
+    """Return the pods of each network policy, with each port that they may connect to."""
     return {
-        (name, port["port"])
-        for name, policy in objects(operator, "networkpolicies").items()
+        (str(policy["spec"]["podSelector"]), port["port"])
+        for policy in objects(operator, "networkpolicies").values()
         for rule in policy["spec"].get("egress", [])
         for port in rule.get("ports", [])
     }

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
+from dataclasses import replace
 from typing import Final
 
 from rehearsal.home import REPOSITORY
@@ -25,7 +27,10 @@ def check_out_the_previous_version(operator: Operator) -> None:
     subprocess.run(["tar", "-x"], cwd=operator.checkout, input=archive, check=True)
 
 
-def pull(operator: Operator) -> None:
-    """Update the program, and keep the operator's own stack file."""
+def pull(operator: Operator) -> Operator:
+    """Update the program, but not the stack file. Return a second checkout of the old version."""
+    previous = replace(operator, checkout=operator.checkout.with_name("previous"))
+    shutil.copytree(operator.checkout, previous.checkout, symlinks=True)
     subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
     subprocess.run(["cp", "-r", *PROGRAM, operator.checkout], cwd=REPOSITORY, check=True)
+    return previous
