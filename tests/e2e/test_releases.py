@@ -153,7 +153,7 @@ def test_the_audit_needs_no_passphrase(operator: Operator) -> None:
     assert plaintext == ""
     assert SECRET not in (operator.checkout / "state.json").read_text()
     operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
-    assert "History::history" in audit(operator, audit_commands()[-1]), "it can find plaintext"
+    assert "Stash::log" in audit(operator, audit_commands()[-1]), "it can find plaintext"
 
 
 def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator) -> None:
