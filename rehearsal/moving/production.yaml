@@ -55,7 +55,7 @@ spec:
     spec:
       containers:
         - name: api
-          image: gitea.honeydue.test/admin/honeydue-api:bf1cfa9
+          image: gitea.honeydue.test/admin/honeydue-api:2768521
           ports: [{ name: http, containerPort: 8000 }]
           readinessProbe: { httpGet: { path: /api/health/, port: http } }
           envFrom:
@@ -72,7 +72,7 @@ spec:
     spec:
       containers:
         - name: worker
-          image: gitea.honeydue.test/admin/honeydue-worker:bf1cfa9
+          image: gitea.honeydue.test/admin/honeydue-worker:2768521
           envFrom:
             - configMapRef: { name: honeydue-config }
             - secretRef: { name: honeydue-secrets }
@@ -87,7 +87,7 @@ spec:
     spec:
       containers:
         - name: admin
-          image: gitea.honeydue.test/admin/honeydue-admin:bf1cfa9
+          image: gitea.honeydue.test/admin/honeydue-admin:2768521
           readinessProbe: { httpGet: { path: /, port: 3000 } }
           env: [{ name: NEXT_PUBLIC_API_URL, value: "https://api.honeydue.test" }]
 ---
@@ -124,7 +124,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: migrate
-          image: gitea.honeydue.test/admin/honeydue-api:bf1cfa9
+          image: gitea.honeydue.test/admin/honeydue-api:2768521
           args: [migrate, up]
 ---
 apiVersion: batch/v1
@@ -139,7 +139,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: cleanup
-              image: gitea.honeydue.test/admin/honeydue-api:bf1cfa9
+              image: gitea.honeydue.test/admin/honeydue-api:2768521
               args: [cleanup]
 ---
 apiVersion: traefik.io/v1alpha1
