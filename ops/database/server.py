@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -50,11 +50,18 @@ class Server:
 
     cluster: Cluster
     login: Mapping[str, str]
+    mask: Callable[[str], str]
+    """Removes the parts of the login that are secrets from a message."""
 
     @property
     def live(self) -> str:
         """The name of the application's database."""
         return self.login["PGDATABASE"]
+
+    @property
+    def title(self) -> str:
+        """The name of the application's database, for messages."""
+        return self.mask(self.live)
 
     def catalog(self, restored: str) -> Catalog:
         refusals = []
@@ -76,19 +83,20 @@ class Server:
         sql = "SELECT jsonb_build_object('tables', count(*)) FROM pg_stat_user_tables"
         if not self._query(name, sql)["tables"]:
             fix = f"check the name, or choose a backup to restore: {suggest.ops('database')}"
-            raise OpsError(f"the database {name} has no tables", fix)
+            raise OpsError(f"the database {self.mask(name)} has no tables", fix)
 
     def require_permission(self, catalog: Catalog, restored: str) -> None:
         """Raise OpsError unless the role may rename both databases."""
-        role = self.login["PGUSER"]
+        role = self.mask(self.login["PGUSER"])
         if not catalog.may_create:
             what = f"the role {role} may not create databases, which a rename requires"
             raise OpsError(what, f"run as an admin: ALTER ROLE {self._role} CREATEDB")
         for name in (self.live, restored):
             if name in catalog.oids and name not in catalog.owned:
+                shown = self.mask(name)
                 raise OpsError(
-                    f"the role {role} does not own the database {name}, so it cannot rename it",
-                    f"run as an admin: ALTER DATABASE {_identifier(name)} OWNER TO {self._role}",
+                    f"the role {role} does not own the database {shown}, so it cannot rename it",
+                    f"run as an admin: ALTER DATABASE {_identifier(shown)} OWNER TO {self._role}",
                 )
 
     def rename(self, catalog: Catalog, restored: str, kept_as: str) -> None:
@@ -105,12 +113,12 @@ class Server:
         except PsqlError as error:
             failure = OpsError(f"the rename was not confirmed, so Redis is kept: {error.what}")
             for session in self._sessions(catalog, restored):
-                failure.add_line(f"end this session: {sanitize(session)}")
+                failure.add_line(f"end this session: {self.mask(sanitize(session))}")
             raise failure from None
 
     @property
     def _role(self) -> str:
-        return _identifier(self.login["PGUSER"])
+        return _identifier(self.mask(self.login["PGUSER"]))
 
     def _sessions(self, catalog: Catalog, restored: str) -> list[str]:
         names = f"{_literal(self.live)}, {_literal(restored)}"
@@ -136,7 +144,7 @@ class Server:
         if code:
             lines = map(sanitize, output.strip().splitlines())
             what = f"psql failed on {self.login['PGHOST']}:{self.login['PGPORT']}/{database}:"
-            raise PsqlError("\n  | ".join([what, *lines]))
+            raise PsqlError(self.mask("\n  | ".join([what, *lines])))
         return output
 
 

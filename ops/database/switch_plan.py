@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
@@ -15,6 +16,7 @@ from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.switch_marker import Progress, Switch
 from honeydue.release.report.summary import Line
 from ops.database import downtime
+from ops.database.psql import masked
 from ops.database.server import Catalog, Server
 
 
@@ -51,7 +53,7 @@ def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | Non
     if wanted.restored == server.live:
         at_the_vendor = wanted.model_copy(update={"restored": ""})
         raise OpsError(
-            f"{server.live} is the database in use",
+            f"{server.title} is the database in use",
             f"specify the restored one. For a restore in place: {at_the_vendor.command}",
         )
     catalog = server.catalog(wanted.restored)
@@ -62,7 +64,7 @@ def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | Non
 
     if wanted.restored not in catalog.oids:
         raise OpsError(
-            f"the database {wanted.restored} does not exist. After a switch, it is {server.live}",
+            f"the database {wanted.restored} does not exist. After a switch, it is {server.title}",
             f"to list the databases: {suggest.ops('database psql -- --list')}",
         )
     server.require_permission(catalog, wanted.restored)
@@ -118,7 +120,7 @@ def _server(cluster: Cluster, rollback: Plan) -> Server:
     if direct := changes.value(rollback.history.config, changes.DIRECT_HOST):
         host, _, port = direct.partition(":")
         login |= {"PGHOST": host, "PGPORT": port or rollback.settings.connection["port"]}
-    return Server(cluster, login)
+    return Server(cluster, login, partial(masked, rollback.settings))
 
 
 def _with_any_rename(switch: Switch, server: Server, catalog: Catalog) -> Switch:
@@ -144,7 +146,7 @@ def _unused_name(catalog: Catalog) -> str:
 
 
 def describe(cluster: Cluster, plan: SwitchPlan) -> Iterator[Line]:
-    switch, live = plan.switch, plan.server.live
+    switch, live = plan.switch, plan.server.title
     if switch.progress < Progress.READY_TO_START:
         yield "downtime", "every service but Redis will be stopped until the switch has finished"
 
