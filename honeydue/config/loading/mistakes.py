@@ -24,13 +24,13 @@ _B2: Final = {
 }
 """honeyDue needs all of these or none."""
 _TEXTS: Final = {"environment", "args", "entrypoint", "command", "preDeploy", "healthcheck", "text"}
-"""The keys of a service under which a number is used as text."""
+"""The keys of a service under which every value is used as text."""
 _TOKEN: Final = "/run/secrets/kubernetes.io/serviceaccount"
 
 
 def in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
-    yield from _changed_numbers(given, spelled)
+    yield from _changed_by_yaml(given, spelled)
     zone = str(dict(leaves(given)).get(("dns", "zone")))
     for place, value in leaves(given):
         if place[0] not in ("environment", "secrets") or not isinstance(value, str):
@@ -44,14 +44,17 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
                 yield Error(place, str(error))
 
 
-def _changed_numbers(given: Config, spelled: Config) -> Iterator[Error]:
-    """YAML reads an unquoted 010 as 8, and 0x10 as 16."""
+def _changed_by_yaml(given: Config, spelled: Config) -> Iterator[Error]:
+    """Without quotes, Pulumi reads 010 as 8, and 2027-01-01 as 2027-01-01 00:00:00 +0000 UTC."""
     arrived = dict(leaves(given))
     for place, spelling in leaves_of_file(spelled):
         is_text = place[0] == "environment" or _TEXTS.intersection(place[2:])
-        is_plain = isinstance(spelling, dict) or re.fullmatch(r"0|-?[1-9]\d*", str(spelling))
-        if is_text and type(arrived.get(place)) is int and not is_plain:
-            cause = "is read as a number, so the pods would get another value"
+        value = arrived.get(place)
+        if not (is_text and isinstance(spelling, str)) or spelling == str(value):
+            continue
+        is_a_number = type(value) is int and not re.fullmatch(r"0|-?[1-9]\d*", spelling)
+        if is_a_number or re.match(r"\d{4}-\d\d-\d\d [\d:.]+ [+-]\d{4}", str(value)):
+            cause = "is read as a number or a date, so the pods would get another value"
             yield Error(place, cause, "put it in quotes")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from http import HTTPStatus
 from ipaddress import ip_network
 from typing import Annotated, Self
 
@@ -23,6 +24,12 @@ def _address_or_range(value: str) -> str:
             ip_network(value, strict=False)
             return value
     raise ValueError("must be an IP address or a CIDR range, such as 192.0.2.0/24")
+
+
+def _error_status(status: int) -> int:
+    if status < 400 or status not in list(HTTPStatus):
+        raise ValueError("must be a standard HTTP error status, such as 404")
+    return status
 
 
 Ranges = tuple[Annotated[str, AfterValidator(_address_or_range)], ...]
@@ -41,7 +48,7 @@ class IpStrategy(Section):
     """Position of the client in `X-Forwarded-For`, from the right."""
     excluded_ips: Ranges = Field(default=(), alias="excludedIPs")
     """Proxies to skip in `X-Forwarded-For`, instead of `depth`."""
-    ipv6_subnet: Integer | None = Field(default=None, ge=0, le=128)
+    ipv6_subnet: Integer | None = Field(default=None, ge=1, le=128)
     """Length of the IPv6 prefix that counts as one client."""
 
 
@@ -80,7 +87,7 @@ class IpAllowList(Section):
 
     source_range: Annotated[Ranges, Field(min_length=1)]
     """The IP addresses and CIDR ranges to admit."""
-    reject_status_code: Integer = Field(default=403, ge=400, le=417)
+    reject_status_code: Annotated[Integer, AfterValidator(_error_status)] = 403
     """The status that other clients get."""
     ip_strategy: IpStrategy | None = None
     """How to find the client's address. Default: the one that Cloudflare saw."""

@@ -11,6 +11,7 @@ import yaml
 
 from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
 from tests.support.sample import (
     GONE,
@@ -106,6 +107,12 @@ def test_a_number_that_yaml_would_change_is_refused(
     with pytest.raises(SettingsError, match=r"(?s)UMASK.*in quotes"):
         validate(tmp_path, path, spelling)
     validate(tmp_path, path, f'"{spelling}"')
+
+
+def test_a_date_that_pulumi_would_change_is_refused() -> None:
+    given = changed(env("API_VERSION", "2024-06-20 00:00:00 +0000 UTC"))
+    with pytest.raises(SettingsError, match=r"(?s)API_VERSION.*in quotes"):
+        parse("prod", given, spelled={"honeydue:environment": {"API_VERSION": "2024-06-20"}})
 
 
 def test_other_numbers_need_no_quotes(tmp_path: Path) -> None:
