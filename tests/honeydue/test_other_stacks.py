@@ -74,4 +74,4 @@ def test_staging_declares_nothing_of_production_and_changes_no_zone_setting(
     recording = rerun(monkeypatch, copy, stack="staging")
     require_nothing_of_production(recording, "staging")
     assert zone_settings(recording) == {}
-    assert "POSTGRES_USER" not in written["honeydue:environment"]
+    assert written["honeydue:environment"]["POSTGRES_USER"] == "CHANGE_ME"
