@@ -11,6 +11,7 @@ from typing import Final
 
 import pytest
 
+from rehearsal import images
 from rehearsal.home import Home
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.pods import LOGIN_PATH
@@ -174,6 +175,20 @@ def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator)
     operator.must("pulumi", "stack", "rename", "rehearsal-2")
     paste(operator, "pulumi stack rename .*", output_of(operator, *UP, "-s", "rehearsal-2", code=1))
     assert objects(operator, "deployments")["api"]["metadata"]["uid"] == before
+
+
+def test_a_mistyped_registry_token_and_a_lost_image_are_noticed(operator: Operator) -> None:
+    file = operator.checkout / STACK_FILE
+    original = file.read_text()
+    operator.must(*SET, "--secret", "docker:registryAuth[0].password", "a-mistyped-token")
+    assert "rejects docker:registryAuth[0].password" in output_of(operator, *PREVIEW, code=1)
+    file.write_text(original)
+
+    repository = images.fake_registry(Home(operator.home)) / "honeydue-api"
+    moved = repository.rename(repository.with_name("moved"))
+    status = operator.run(*OPS, "status").out
+    moved.rename(repository)
+    assert "honeydue-api: image is missing" in status
 
 
 def test_a_failed_migration_changes_no_deployment(operator: Operator) -> None:
