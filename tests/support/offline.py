@@ -15,6 +15,7 @@ from collections.abc import Generator
 from ipaddress import ip_address
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from typing import Any, Final
+from urllib.request import install_opener
 
 import pytest
 
@@ -79,6 +80,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
             return (yield)
         finally:
             _blocking.clear()
+            install_opener(None)  # urllib would keep the proxy for a slow test that follows.
 
 
 @pytest.hookimpl(wrapper=True)
