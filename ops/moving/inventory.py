@@ -36,7 +36,7 @@ Settings = dict[Setting, set[str]]
 """The values of each setting in a pod's containers. They may be secrets."""
 
 
-class Route(NamedTuple):
+class LiveRoute(NamedTuple):
     host: str
     path: str
     service: str
@@ -114,7 +114,7 @@ def _read(source: Json, data: Data) -> dict[str, str]:
     return found
 
 
-def routes(cluster: Kubernetes) -> list[Route]:
+def routes(cluster: Kubernetes) -> list[LiveRoute]:
     """Return the routes of the Ingresses, and the hosts and paths that IngressRoutes mention."""
     specs = {
         _reference(item["metadata"], ""): item["spec"]
@@ -127,7 +127,9 @@ def routes(cluster: Kubernetes) -> list[Route]:
         for rule in filled(ingress.spec).to_dict().get("rules", ()):
             for path in rule.get("http", {}).get("paths", ()):
                 service = path["backend"].get("service", {}).get("name", "")
-                found.append(Route(rule.get("host", "*"), path.get("path", "/"), service, kinds))
+                found.append(
+                    LiveRoute(rule.get("host", "*"), path.get("path", "/"), service, kinds)
+                )
     for item in _traefik_objects(cluster, f"namespaces/{NAMESPACE}/ingressroutes"):
         for rule in item["spec"]["routes"]:
             references = [_reference(entry, NAMESPACE) for entry in rule.get("middlewares", ())]
@@ -135,7 +137,7 @@ def routes(cluster: Kubernetes) -> list[Route]:
             service = next((entry["name"] for entry in rule.get("services", ())), "")
             hosts = re.findall(r"Host\(`(.*?)`", rule["match"]) or ["*"]
             paths = re.findall(r"Path(?:Prefix)?\(`(.*?)`", rule["match"]) or ["/"]
-            found += [Route(host, path, service, kinds) for host in hosts for path in paths]
+            found += [LiveRoute(host, path, service, kinds) for host in hosts for path in paths]
     return found
 
 

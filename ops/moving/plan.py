@@ -26,7 +26,7 @@ QUIET_MINUTES: Final = range(1, 55)
 
 
 @dataclass(frozen=True, kw_only=True)
-class Plan:
+class MovePlan:
     settings: Settings
     source: Side
     target: Side
@@ -55,7 +55,7 @@ class Plan:
 
 def make_plan(
     settings: Settings, cloudflare: Cloudflare, source: Side, target: Side, *, force: bool
-) -> Plan:
+) -> MovePlan:
     """Raise OpsError if a step is bound to fail, so that it does not fail during the pause."""
     records, zone = cloudflare.records(), settings.dns.zone
     move_records.renames(records, zone, settings.hosts, target.name)  # A record may be missing.
@@ -83,7 +83,7 @@ def make_plan(
         with _unless_forced(force, warnings, "without Redis's tasks and sessions"):
             redis.require_that_it_can_be_copied(source, target)
             copies_redis = True
-    return Plan(
+    return MovePlan(
         settings=settings,
         source=source,
         target=target,
@@ -97,7 +97,7 @@ def make_plan(
     )
 
 
-def refuse_near_a_full_hour(plan: Plan) -> None:
+def refuse_near_a_full_hour(plan: MovePlan) -> None:
     """Raise OpsError if no worker might run at the full hour, when it schedules its reminders.
 
     Nothing delays a move back, or a move that ends an outage.

@@ -23,7 +23,7 @@ from honeydue.production.cloudflare.move_records import ClusterName
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.verification import smoke_test
 from ops.moving import redis, sides, trial
-from ops.moving.plan import Plan, refuse_near_a_full_hour
+from ops.moving.plan import MovePlan, refuse_near_a_full_hour
 from ops.pulumi.stack import Stack
 from ops.terminal import phase, say, url_table
 
@@ -35,7 +35,7 @@ Command = Callable[[ClusterName], str]
 """Returns the command line that moves to a cluster."""
 
 
-def run(stack: Stack, plan: Plan, command: Command) -> None:
+def run(stack: Stack, plan: MovePlan, command: Command) -> None:
     """Move the users to the plan's target. The caller holds the lock. Raises OpsError."""
     settings, source, target = plan.settings, plan.source, plan.target
     cloudflare = stack.settings.cloudflare()
@@ -69,7 +69,7 @@ def run(stack: Stack, plan: Plan, command: Command) -> None:
     _report(plan, (datetime.now(UTC) - began).total_seconds(), command)
 
 
-def _require_unchanged_dns(plan: Plan, cloudflare: Cloudflare) -> None:
+def _require_unchanged_dns(plan: MovePlan, cloudflare: Cloudflare) -> None:
     """Otherwise the copy could overwrite the Redis that has the current data."""
     users = move_records.cluster_with_the_users(plan.settings.hosts, cloudflare.records())
     if plan.is_switched != (users == plan.target.name):
@@ -77,7 +77,7 @@ def _require_unchanged_dns(plan: Plan, cloudflare: Cloudflare) -> None:
         raise OpsError(what, "rerun the command")
 
 
-def _prepare(stack: Stack, plan: Plan) -> None:
+def _prepare(stack: Stack, plan: MovePlan) -> None:
     """Make the target ready for requests, while the source still serves them."""
     target = plan.target
     if plan.serving.intersection(target.stopped()):
@@ -94,7 +94,7 @@ def _prepare(stack: Stack, plan: Plan) -> None:
             say("warning: no service has a smokeTest, so the database was not tested.", "yellow")
 
 
-def _stop_the_source(plan: Plan) -> dict[str, datetime]:
+def _stop_the_source(plan: MovePlan) -> dict[str, datetime]:
     """Return its `last_runs`, or none if the move is forced to continue without them."""
     if not plan.reaches_source:
         return {}
@@ -123,7 +123,7 @@ def _require_working(results: list[urls.UrlResult], what: str) -> None:
 
 
 @contextmanager
-def _explaining(situation: str, plan: Plan, command: Command) -> Iterator[None]:
+def _explaining(situation: str, plan: MovePlan, command: Command) -> Iterator[None]:
     """Add the situation, and the commands for both directions, to any failure of the block."""
     source, target = plan.source.name, plan.target.name
     steps = [
@@ -141,7 +141,7 @@ def _explaining(situation: str, plan: Plan, command: Command) -> Iterator[None]:
         raise
 
 
-def _report(plan: Plan, seconds: float, command: Command) -> None:
+def _report(plan: MovePlan, seconds: float, command: Command) -> None:
     say(f"The users and the workers are on the {plan.target.name} cluster.")
     if not plan.reaches_source:
         rerun = command(plan.target.name)
