@@ -15,8 +15,8 @@ from honeydue.production.application.database.jobs import libpq_variables
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.switch_marker import Progress, Switch
 from honeydue.release.report.summary import Line
+from honeydue.release.workloads.database_runs import masked
 from ops.database import downtime
-from ops.database.psql import masked
 from ops.database.server import Catalog, Server
 
 
