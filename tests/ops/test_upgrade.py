@@ -168,6 +168,7 @@ def test_after_the_upgrade_only_the_code_of_an_old_revision_can_return(
     assert [run.number for run in program.history.kept] == [1, 2, 3]
     assert program.running() == "aaaaaaa"
     assert program.history.revision(3).images == program.history.revision(2).images
+    assert program.history.revision(3).rerendered == ("admin", "worker"), "api keeps its pods"
     assert "ops rollback" not in advice(program, Kind.RELEASE), "revision 2 has the same code"
 
     for command in ("rollback --yes", "rollback 1 --yes"):
