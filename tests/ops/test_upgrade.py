@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
@@ -19,9 +20,12 @@ from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.base import as_text
 from honeydue.diagnostics.diagnosis import Finding, Kind
+from honeydue.local import processes
 from honeydue.release.history import store
+from honeydue.release.planning import version_3_6
 from honeydue.release.report import failure
 from honeydue.release.report.next_steps import Situation, next_steps
+from ops.pulumi.stack import Stack
 from rehearsal.home import REPOSITORY
 from tests.ops.status import faults
 from tests.support.advice import render_tracks
@@ -80,6 +84,15 @@ def test_the_refusal_of_the_preset_gives_each_pod_its_variables_and_ports(stack:
         assert settings.egress_of(service) == [port for port in pod["ports"] if port != 2197]
 
 
+def test_a_variable_that_is_a_secret_gets_no_default_of_the_preset() -> None:
+    """The import of 3.6.0 could encrypt any variable, and the pods then got the secret."""
+    config = edited(CONFIG, {"environment.POSTGRES_DB": None, "secrets.POSTGRES_DB": "hidden"})
+    with pytest.raises(SettingsError) as refusal:
+        parse("prod", config, spelled={})
+    settings = parse("prod", with_change(config, pasted(str(refusal.value))), spelled={})
+    assert settings.connection["name"] == "hidden"
+
+
 def test_the_shipped_stack_file_states_what_the_preset_added() -> None:
     shipped = yaml.safe_load(PRODUCTION.read_text())["config"]
     with pytest.raises(SettingsError) as refusal:
@@ -130,6 +143,19 @@ def assert_that_redeploys_are_refused(prod: FakeProduction) -> None:
         assert f"../honeydue-3.6/.venv/bin/ops {command.removesuffix(' --yes')}\n" in prod.output
         assert "ops rebuild --from-file" in prod.output
         assert "--code-only" not in prod.output
+
+
+def test_the_checkout_of_3_6_can_be_used_a_second_time(tmp_path: Path) -> None:
+    clone, ops = tmp_path / "clone", tmp_path / "honeydue-3.6/.venv/bin/ops"
+    clone.mkdir()
+    (clone / "Pulumi.prod.yaml").touch()
+    ops.parent.mkdir(parents=True)
+    ops.write_text('#!/bin/sh\necho "$@"\n')
+    ops.chmod(0o755)
+    (tmp_path / "honeydue-3.6/Makefile").write_text("setup:\n")
+    with Stack("prod", clone).in_advice():
+        command = version_3_6.choices("rollback 2")[-1].command
+    assert processes.run("sh", "-c", command).stdout.endswith("rollback 2\n")
 
 
 def advice(program: FakeProgram, kind: Kind) -> str:

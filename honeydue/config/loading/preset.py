@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from honeydue.config import stacks
-from honeydue.config.changes import ENVIRONMENT, Config, value
+from honeydue.config.changes import ENVIRONMENT, SECRETS, Config, value
 from honeydue.config.loading.messages import remove_command, set_command
 from honeydue.config.models import services
 from honeydue.config.models.base import Place, as_text
@@ -47,6 +47,7 @@ def additions(stack: str, config: Config, declared: Services) -> Additions:
         ("environment", name): variables[name]
         for name in variables
         if name not in given and name not in public
+        if not value(config, f"{SECRETS}.{name}")  # The pods got the secret instead.
     }
     for service in declared.values():
         for place, text in _of_a_service(service, variables, public):

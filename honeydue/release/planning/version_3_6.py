@@ -35,7 +35,7 @@ def choices(command: str) -> list[Step]:
     # A sibling directory keeps a relative `app.path` valid.
     old = shlex.quote(str(Path(shell.directory, "../honeydue-3.6")))
     file = shlex.quote(str(Path(shell.directory, f"Pulumi.{stacks.short_name(stack)}.yaml")))
-    check_out = suggest.git(f"worktree add {old} {COMMIT}")
+    check_out = f"test -d {old} || " + suggest.git(f"worktree add {old} {COMMIT}")
     return [
         Step("to finish the upgrade to version 4", suggest.ops("deploy --settings-only")),
         Step(
