@@ -66,13 +66,14 @@ def test_no_other_run_changes_anything(
     assert cluster.snapshot() == before
 
 
+@pytest.mark.parametrize("edits", [[], [config("release", "bbbbbbb")]], ids=["same", "new"])
 def test_a_deploy_that_could_not_reach_the_cluster_at_first_changes_no_service(
-    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout
+    monkeypatch: pytest.MonkeyPatch, cluster: FakeRollout, edits: list[sample.Change]
 ) -> None:
     state = state_of(run(*CHANGES))
     monkeypatch.setattr(ProductionState, "read", mock.Mock(side_effect=UnreachableError("down")))
     with pytest.raises(OpsError, match=RESUME):
-        rerun(monkeypatch, *CHANGES, config("release", "bbbbbbb"), state=state, cluster=cluster)
+        rerun(monkeypatch, *CHANGES, *edits, state=state, cluster=cluster)
     assert "workloads-api" not in cluster.timeline
 
 
