@@ -42,9 +42,6 @@ class SwitchPlan:
 
 def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | None) -> SwitchPlan:
     """Plan the `wanted` switch, which resumes or supersedes an `earlier` one. Raises OpsError."""
-    if rollback.settings.move:
-        what = "the old cluster of the move may use the database, and a switch cannot stop it"
-        raise OpsError(what, f"finish the move first: {suggest.ops('move')}")
     _require_the_deployed_address(rollback, wanted)
     server = _server(cluster, rollback)
     if not wanted.restored:
