@@ -8,17 +8,16 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from lightkube.resources.core_v1 import Pod
-
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import sanitize
-from honeydue.clients.kubernetes.objects import filled, label, name_of
+from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.models.services import RUN
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until, waiting_for
 from honeydue.production.kubernetes.manifests import DATABASE
 from ops.cluster.one_off import capture
+from ops.database.downtime import pods_of
 from ops.database.psql import psql_pod
 
 _MAINTENANCE_DATABASES: Final = ("postgres", "template1")
@@ -154,8 +153,8 @@ def wait_for_earlier_rename(cluster: Cluster, report: Report) -> None:
     def running() -> list[str]:
         return [
             f"the pod {name_of(pod)} of the earlier run must finish its rename"
-            for pod in cluster.all(Pod)
-            if label(pod) == DATABASE + RUN and filled(pod.spec).containers[0].name == _RENAME
+            for pod in pods_of(cluster, [DATABASE + RUN])
+            if filled(pod.spec).containers[0].name == _RENAME
         ]
 
     wait_until(running, math.inf, report)
