@@ -264,7 +264,8 @@ def documented_miniflux(image: str) -> dict[str, Any]:
     blocks = re.findall(r"(?s)```yaml\n(.*?)```", page)
     (block,) = (block for block in blocks if "miniflux" in block)
     services: dict[str, Any] = yaml.safe_load(block)[SERVICES]
-    services["miniflux"]["image"] = image
+    for service in services.values():
+        service["image"] = image
     return services
 
 
