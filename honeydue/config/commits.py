@@ -19,7 +19,3 @@ def is_among(commit: str, others: Iterable[str]) -> bool:
 
 def without(commits: Iterable[str], others: Collection[str]) -> set[str]:
     return {commit for commit in commits if not is_among(commit, others)}
-
-
-def are_same(first: Collection[str], others: Collection[str]) -> bool:
-    return not (without(first, others) or without(others, first))
