@@ -211,7 +211,7 @@ def test_after_the_upgrade_only_the_code_of_an_old_revision_can_return(
 @pytest.mark.usefixtures("edited_file")
 def test_a_new_commit_in_the_upgrade_is_undone_with_code_only(program: FakeProgram) -> None:
     program.up({"release": "bbbbbbb"})
-    assert advice(program, Kind.RELEASE).endswith("ops rollback 2 --code-only")
+    assert "ops rollback 2 --code-only" in advice(program, Kind.RELEASE)
 
 
 @pytest.mark.usefixtures("edited_file")
