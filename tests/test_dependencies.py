@@ -114,3 +114,9 @@ def test_a_class_name_has_one_meaning() -> None:
         if isinstance(node, ast.ClassDef) and not node.name.startswith("_")
     )
     assert [name for name in names if names[name] > 1] == []
+
+
+def test_the_oracle_of_the_bad_nights_knows_nothing_of_the_program() -> None:
+    used = {name for file, name in imports("tests") if file.endswith("test_bad_nights.py")}
+    assert "tests" in used
+    assert used.isdisjoint(["honeydue", "ops"])
