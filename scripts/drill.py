@@ -1,7 +1,8 @@
 """`make drill`: runs a disaster recovery drill, and writes docs/drill.md.
 
 It simulates losing every server, the Pulumi state, the laptop and the database, then recovers
-with the commands that an operator would use. It also cuts nodes off, in a second rehearsal.
+with the commands that an operator would use. It also times the heartbeat's DNS failover, and cuts
+nodes off in a second rehearsal.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from honeydue.clients.kubernetes.client import HEARTBEAT
+from honeydue.health.records import node_of_record
 from rehearsal.database import NAME, Postgres
 from rehearsal.environment import STACK, variables
 from rehearsal.home import REPOSITORY, Home
@@ -51,6 +54,9 @@ was run again:
 | elapsed (m:ss) | result |
 |---|---|
 {sold_out}
+
+**DNS failover.** With `honeydue:alerts.dnsToken` set, the server that ran the heartbeat was
+deleted. No command was run, and the node was out of DNS after **{failover}**. The target is 2:00.
 
 Hetzner, Cloudflare, node startup and the containers were
 [simulated](advanced/rehearsal.md#what-is-real).
@@ -104,6 +110,7 @@ def drill(home: Home) -> int:
         print("error: objects not restored:", *sorted(missing), sep="\n  ", file=sys.stderr)
         return 1
     sold_out = sold_out_day(home)
+    failover = dns_failover(home)
     os.environ.clear()
     os.environ.update(shell)
     text = TEXT.format(
@@ -111,6 +118,7 @@ def drill(home: Home) -> int:
         cores=os.cpu_count(),
         phases="\n".join(f"| {clock(at - started_at)} | {phase} |" for at, phase in phases),
         sold_out=sold_out,
+        failover=clock(failover),
         objects=len(before),
         silent=silent_nodes(home),
     )
@@ -138,6 +146,43 @@ def sold_out_day(home: Home) -> str:
         f"| {clock(out_of_dns - started_at)} | the dead node is out of DNS |\n"
         f"| {clock(replaced - started_at)} | its replacement serves users |"
     )
+
+
+def dns_failover(home: Home) -> float:
+    """Delete the heartbeat's server, and return the seconds until it has left DNS. Then rebuild."""
+    file = REPOSITORY / f"Pulumi.{STACK}.yaml"
+    original = file.read_text()
+    try:
+        setting = ["--secret", "--path", "honeydue:alerts.dnsToken", "dns-token-" * 4]
+        subprocess.run(["pulumi", "config", "set", *setting], cwd=REPOSITORY, check=True)
+        ops(REPOSITORY, "repair", "--yes")  # A deploy would also apply this file's older release.
+    finally:
+        file.write_text(original)
+    namespace = f"--namespace={HEARTBEAT}"
+    _kubectl("rollout", "status", f"deployment/{HEARTBEAT}", namespace, "--timeout=5m")
+    pods = json.loads(_kubectl("get", "pods", namespace, "--output=json"))["items"]
+    newest = max(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
+    node = newest["spec"]["nodeName"]
+    assert node in nodes_in_dns(home)
+
+    print(f"Deleting {node}, which runs the heartbeat", flush=True)
+    started_at = time.monotonic()
+    lose(home, "server", node)
+    while node in nodes_in_dns(home):
+        if time.monotonic() - started_at > 300:
+            sys.exit(f"error: {node} is still in DNS after five minutes")
+        time.sleep(1)
+    seconds = time.monotonic() - started_at
+    print(f"{node} was out of DNS after {clock(seconds)}", flush=True)
+    ops(REPOSITORY, "rebuild", "--yes")
+    assert node in nodes_in_dns(home)
+    return seconds
+
+
+def nodes_in_dns(home: Home) -> set[str]:
+    """Return the nodes to which the fake Cloudflare sends the API's users."""
+    records = control(place(home).cloudflare, "GET", "/state")["records"].values()
+    return {node_of_record(record) for record in records if record["name"] == silent_node.API}
 
 
 def silent_nodes(first: Home) -> str:
