@@ -8,7 +8,7 @@
 #   test      restores `database` into a temporary PostgreSQL, and compares its row counts with `rows`
 #   record    checks the restic repository, and uploads the new `rows`
 #   restore   restores `database` as the new database $INTO, on $SERVER (host:port) if that is set.
-#             With $FORCE, an incomplete restore is kept
+#             It gets that name only once it is complete, or with $FORCE
 #
 # Errors begin with a reason, such as `IncompleteRestore`, by which database_runs.py selects a fix.
 #
@@ -17,6 +17,11 @@
 set -euo pipefail
 cd "$HOME"
 printf %s "${CA-}" > ca.pem
+# Give up on a connection after a minute without a packet; a slow server still acknowledges
+# keepalives. libpq has no environment variables for these options.
+printf '%s\n' '[job]' keepalives_idle=30 keepalives_interval=10 keepalives_count=3 \
+  tcp_user_timeout=60000 > service.conf
+export PGSERVICEFILE="$HOME/service.conf" PGSERVICE=job
 
 # Kubernetes sends SIGTERM only to process 1. Forward it, and wait for the running tool to exit.
 if [ $$ = 1 ]; then
@@ -73,7 +78,7 @@ create() {
   encoding=$(sed -nE "s/^CREATE.* ENCODING = '([^']*)'.*/\1/p" settings)
   createdb --template=template0 --encoding="$encoding" "$1" 2> /dev/null ||
     createdb --template=template0 --encoding="$encoding" --locale=C --locale-provider=libc "$1"
-  echo "$1 has a different locale from the backup"
+  echo "${INTO:-$1} has a different locale from the backup"
 }
 
 # Print the entries of these types from the dump's table of contents.
@@ -126,6 +131,17 @@ fill() {
   sql --use-list=list | try --dbname="$1"
 }
 
+# Give $1 the grants that the dump has on the database itself, and print those that fail.
+grant_access() {
+  pg_restore --create --list database | sed -n '/ ACL - DATABASE /p' > list
+  pg_restore --create --use-list=list --file=- database |
+    sed -nE 's/^((GRANT|REVOKE) [A-Z, ]+ ON DATABASE) (("[^"]*")+|[^ ]+) /\1 :"into" /p' |
+    while IFS= read -r grant; do
+      printf '%s\n' "$grant" | query --set=into="$1" ||
+        printf 'skipped, managed by the provider or an admin: %s\n' "${grant%%:*}$INTO${grant#*:\"into\"}"
+    done
+}
+
 # Print "type|schema.name|owner" for each object in a dump.
 objects() {
   pg_restore --no-privileges --no-tablespaces --section=pre-data --section=post-data --file=- "$1" |
@@ -162,21 +178,82 @@ missing_settings() {
   ' restored.settings allowed settings
 }
 
-# Print what was not restored to $1. Set `is_complete` if all of it belongs to the hosting provider.
+# Print what was not restored to $1.
 compare() {
   pg_dump --format=custom --section=pre-data --section=post-data --file=restored.schema "$1"
   { missing_objects; missing_settings; cat failed-loads; } > differences
   sort differences
-  is_complete=$(grep -q '^missing' differences || echo yes)
+}
+
+# Succeed if all that `compare` has printed belongs to the hosting provider.
+is_complete() { ! grep -q '^missing' differences; }
+
+require_complete() {
+  is_complete || { echo "IncompleteRestore: parts of the backup were not restored" && exit 1; }
+}
+
+# Drop the databases that begin with $1, unless their restore still has its session.
+drop_leftovers() {
+  query --command="SELECT datname FROM pg_database WHERE starts_with(datname, '$1')
+    EXCEPT SELECT application_name FROM pg_stat_activity" | while IFS= read -r leftover; do
+    if dropdb "$leftover"; then echo "dropped $leftover, which an interrupted restore had left"; fi
+  done
+}
+
+# Restore the dump as the database $1, and print the SQL that renames it. Messages go to stderr.
+restore_as() {
+  echo "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout';"
+  {
+    create "$1" "${FORCE-}"
+    fill "$1"
+    grant_access "$1" >> failed-loads
+    compare "$1"
+    [ "${FORCE-}" ] || require_complete
+  } >&2
+  # A session pooler keeps its connections, which would block the rename.
+  echo "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '$1' AND usename = session_user;
+    ALTER DATABASE $1 RENAME TO :\"into\";"
+}
+
+# Print the ID of each table's file, which a rewrite changes, and the table's name.
+table_files() {
+  query --command="SELECT relfilenode, to_json(oid::regclass::text) FROM pg_class
+    WHERE relkind = 'r' AND relpersistence = 'p' AND relnamespace <> 'pg_catalog'::regnamespace"
+}
+
+# Run pg_dump, and watch its locks. The dump is uncompressed, so that restic can deduplicate it.
+dump_once() {
+  PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
+    --file=database 2> errors &
+  : > lock-conflicts
+  : > lock-holders
+  while kill -0 $! 2> /dev/null; do
+    sleep 1
+    # Cancel the dump if it blocks a statement such as a migration, which would block all readers.
+    # Print that statement only up to its first string literal, which could contain user data.
+    query --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN
+        format('LockConflict: the dump was cancelled because the table %s was needed by: %s', waiting.relation::regclass,
+          left(regexp_replace(split_part(other.query, chr(39), 1), '\s+', ' ', 'g'), 100)) END
+      FROM pg_stat_activity dump, pg_locks waiting JOIN pg_stat_activity other USING (pid)
+      WHERE dump.application_name = 'honeydue-backup' AND dump.datname = current_database()
+      AND NOT waiting.granted AND dump.pid = ANY (pg_blocking_pids(waiting.pid))
+      AND waiting.waitstart < now() - interval '${LOCK_SECONDS:-5} s'" >> lock-conflicts || true
+    query --command="SELECT format('LockTimeout: the table %s is locked by %s', relation::regclass,
+        string_agg(DISTINCT format('pid %s of the role %s (%s)', other.pid, other.usename, other.application_name), ', '))
+      FROM pg_stat_activity dump JOIN pg_locks waiting USING (pid)
+      JOIN pg_locks held USING (database, relation) JOIN pg_stat_activity other ON other.pid = held.pid
+      WHERE dump.application_name = 'honeydue-backup' AND dump.datname = current_database()
+      AND NOT waiting.granted AND held.granted GROUP BY relation" >> lock-holders || true
+  done
+  cat errors
+  if wait $!; then return; fi
+  uniq lock-conflicts
+  if grep -q 'LOCK TABLE' errors; then tail -n 1 lock-holders; fi
+  exit 1
 }
 
 case $1 in
   dump)
-    # Give up on a connection after a minute without a packet; a slow server still acknowledges
-    # keepalives. libpq has no environment variables for these options.
-    printf '%s\n' '[dump]' keepalives_idle=30 keepalives_interval=10 keepalives_count=3 \
-      tcp_user_timeout=60000 > service.conf
-    export PGSERVICEFILE="$HOME/service.conf" PGSERVICE=dump
     refuse_a_pooler
     query --command="SELECT format('RowLevelSecurity: %s hides rows from the role %s', oid::regclass, current_user)
       FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'
@@ -188,23 +265,17 @@ case $1 in
     fi
     query --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
     printf %s "${DATABASE:-$PGHOST:${PGPORT:-5432}/$PGDATABASE}" > source
-    # The dump is uncompressed, so that restic can deduplicate it.
-    PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
-      --file=database &
-    # Cancel the dump if it blocks a statement such as a migration, which would block all readers.
-    # Print that statement only up to its first string literal, which could contain user data.
-    : > lock-conflicts
-    while kill -0 $! 2> /dev/null; do
-      sleep 1
-      query --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN
-          format('LockConflict: the dump was cancelled because the table %s was needed by: %s', waiting.relation::regclass,
-            left(regexp_replace(split_part(other.query, chr(39), 1), '\s+', ' ', 'g'), 100)) END
-        FROM pg_stat_activity dump, pg_locks waiting JOIN pg_stat_activity other USING (pid)
-        WHERE dump.application_name = 'honeydue-backup' AND dump.datname = current_database()
-        AND NOT waiting.granted AND dump.pid = ANY (pg_blocking_pids(waiting.pid))
-        AND waiting.waitstart < now() - interval '${LOCK_SECONDS:-5} s'" >> lock-conflicts || true
+    # pg_dump takes its snapshot before its locks, so a table that is rewritten in between looks empty.
+    for attempt in 1 2 3; do
+      table_files > files
+      dump_once
+      rewritten=$(table_files | awk -F '|' '{ name = substr($0, length($1) + 2) }
+        NR == FNR { file[name] = $1; next }
+        name in file && file[name] != $1 { printf " %s", name }' files -)
+      [ "$rewritten" ] || exit 0
+      echo "dump $attempt of 3 is discarded, because of a rewrite of$rewritten"
     done
-    wait $! || { uniq lock-conflicts; exit 1; }
+    echo "TableRewritten: these tables may be empty in the dump:$rewritten" && exit 1
     ;;
   store)
     if [ -e empty ]; then exit 0; fi
@@ -243,7 +314,7 @@ case $1 in
     sql --use-list=list | try --dbname=restored --username=superuser 2> /dev/null
     fill restored
     compare restored
-    [ "$is_complete" ] || { echo "IncompleteRestore: parts of the backup were not restored" && exit 1; }
+    require_complete
     touch rows
     mv rows before
     echo "SELECT format('SELECT %L, count(*) FROM %s', relid::regclass, relid::regclass)
@@ -262,18 +333,22 @@ case $1 in
     ;;
   restore)
     [ -z "${SERVER-}" ] || export PGHOST="${SERVER%:*}" PGPORT="${SERVER#*:}"
+    prefix=honeydue_restoring_$(printf %s "$PGDATABASE" | md5sum | cut -c 1-8)_ # Stacks may share a server.
     # The configured database may have been dropped, or may be on another server.
     for PGDATABASE in postgres template1 "$PGDATABASE"; do
       query --command='' 2> /dev/null && break
     done
     refuse_a_pooler
-    create "$INTO" "${FORCE-}"
-    trap 'dropdb "$INTO"' EXIT # Leave no partial restore behind.
-    fill "$INTO"
-    compare "$INTO"
-    [ "$is_complete${FORCE-}" ] || { echo "IncompleteRestore: parts of the backup were not restored" && exit 1; }
+    echo "SELECT 'NameInUse: ' || datname || ' already exists' FROM pg_database WHERE datname = :'into'" |
+      query --set=into="$INTO" | awk '{ print } END { exit NR > 0 }'
+    drop_leftovers "$prefix"
+    temporary=$prefix$(head -c 8 /dev/urandom | md5sum | cut -c 1-8)
+    trap 'dropdb --if-exists "$temporary"' EXIT
+    # One session lasts for the whole restore, shows that it is running, and renames the database.
+    # So there is no rename after a restart of the server, which may have lost rows.
+    restore_as "$temporary" | PGAPPNAME=$temporary query --output=/dev/null --set=into="$INTO"
     trap - EXIT
-    if [ "$is_complete" ]; then
+    if is_complete; then
       rest=$([ ! -s differences ] || echo ", except those skipped above")
       echo "$INTO on $PGHOST has all rows, tables, keys, indexes, sequences and settings$rest."
     else

@@ -25,6 +25,7 @@ JobSecrets = dict[str, dict[str, str]]  # Secret name → libpq or restic enviro
 SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # holds the dump and the test restore; a node has 80 GB
 USER: Final = 70  # `postgres` in PostgreSQL's image
+RESTORING: Final = "honeydue_restoring_"  # how the script names a database until it is complete
 
 # Job name → schedule (UTC) and steps. Only `ops database restore` starts the restore job.
 JOBS: Final = {
