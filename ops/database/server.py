@@ -26,6 +26,19 @@ _CATALOG: Final = """SELECT jsonb_build_object(
   'oids', (SELECT jsonb_object_agg(datname, oid::bigint) FROM pg_database),
   'owned', ARRAY(SELECT datname FROM pg_database WHERE pg_has_role(datdba, 'USAGE')),
   'may_create', (SELECT rolcreatedb OR rolsuper FROM pg_roles WHERE rolname = current_user))"""
+# Sequences come last, because one that belongs to a table changes its owner only with that table.
+_CONTENTS: Final = """WITH relations AS (
+  SELECT pg_class.oid, relkind, relname, relnamespace, nspname
+  FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+  WHERE relkind IN ('r', 'p', 'v', 'm', 'S') AND nspname !~ '^(pg_|information_schema$)'
+  AND pg_class.oid NOT IN (SELECT objid FROM pg_depend WHERE deptype = 'e'))
+SELECT jsonb_build_object(
+  'tables', (SELECT count(*) FROM pg_stat_user_tables),
+  'denied', ARRAY(SELECT DISTINCT format('SCHEMA %I', nspname) FROM relations
+      WHERE NOT has_schema_privilege(relnamespace, 'USAGE'))
+    || ARRAY(SELECT format('TABLE %I.%I', nspname, relname) FROM relations
+      WHERE NOT (has_table_privilege(oid, 'SELECT') AND has_table_privilege(oid, 'UPDATE'))
+      ORDER BY relkind = 'S'))"""
 
 
 class PsqlError(OpsError):
@@ -77,12 +90,29 @@ class Server:
         )
         raise OpsError("\n  ".join([what, *refusals]), fix)
 
-    def require_tables(self, name: str) -> None:
-        """Raise OpsError unless this database accepts the application's login, and has tables."""
-        sql = "SELECT jsonb_build_object('tables', count(*)) FROM pg_stat_user_tables"
-        if not self._query(name, sql)["tables"]:
+    def require_tables(self, name: str) -> list[str]:
+        """Raise OpsError unless this database accepts the application's login, and has tables.
+
+        Return the objects that the role may not read and write, such as `TABLE public.tasks`.
+        """
+        contents = self._query(name, _CONTENTS)
+        if not contents["tables"]:
             fix = f"check the name, or choose a backup to restore: {suggest.ops('database')}"
             raise OpsError(f"the database {self.mask(name)} has no tables", fix)
+        return list(contents["denied"])
+
+    def require_usable(self, catalog: Catalog, restored: str) -> None:
+        """Raise OpsError unless `restored` has tables that the role may use like the live ones."""
+        denied = self.require_tables(restored)
+        if denied and self.live in catalog.oids:
+            already_denied = self._query(self.live, _CONTENTS)["denied"]
+            denied = [name for name in denied if name not in already_denied]
+        if denied:
+            statements = " ".join(f"ALTER {name} OWNER TO {self._role};" for name in denied)
+            raise OpsError(
+                f'another role has filled {restored}, so services would get "permission denied"',
+                f"run as an admin, in the database {restored}: {statements}",
+            )
 
     def require_permission(self, catalog: Catalog, restored: str) -> None:
         """Raise OpsError unless the role may rename both databases."""
@@ -99,46 +129,69 @@ class Server:
                 )
 
     def rename(self, catalog: Catalog, restored: str, kept_as: str) -> None:
-        """Rename the live database to `kept_as`, if that is set, and `restored` to the live one.
+        """Rename the live database to `kept_as`, if it exists, and `restored` to the live one.
 
-        It is one transaction, which PostgreSQL refuses while anybody is connected to either.
+        PostgreSQL refuses a rename while anybody is connected. The first one is then undone.
         """
-        statements = []
-        if kept_as:
-            statements += _renaming(self.live, kept_as)
-        statements += _renaming(restored, self.live)
+        renames = [(restored, self.live)]
+        if self.live in catalog.oids:
+            renames.insert(0, (self.live, kept_as))
         try:
-            self._run(catalog.maintenance, "; ".join(statements), container=_RENAME)
+            self._rename(catalog, *renames)
         except PsqlError as error:
             failure = OpsError(f"the rename was not confirmed, so Redis is kept: {error.what}")
-            for session in self._sessions(catalog, restored):
-                failure.add_line(f"end this session: {self.mask(sanitize(session))}")
+            try:
+                self.undo_a_single_rename(restored, kept_as)
+                if blocking := self.other_sessions(catalog, restored):
+                    failure.add_line(blocking.what)
+                    failure.fix = blocking.fix
+            except OpsError:  # The rename's own error matters more.
+                if kept_as:
+                    failure.add_line(f"the old database may already be named {kept_as}")
             raise failure from None
+
+    def undo_a_single_rename(self, restored: str, kept_as: str) -> None:
+        """Give the old database its name back, if only the first of the renames has happened."""
+        catalog = self.catalog(restored)
+        if kept_as in catalog.oids and self.live not in catalog.oids:
+            self._rename(catalog, (kept_as, self.live))
+
+    def other_sessions(self, catalog: Catalog, restored: str) -> OpsError | None:
+        """Describe the sessions that block a rename, and that the role itself cannot end."""
+        others = (
+            f"FROM pg_stat_activity WHERE usename <> {_literal(self.login['PGUSER'])} "
+            f"AND datname IN ({_literal(self.live)}, {_literal(restored)})"
+        )
+        sql = f"""SELECT jsonb_build_object('sessions', ARRAY(
+          SELECT format('pid %s of the role %s on %s (%s)', pid, usename, datname, application_name)
+          {others}))"""
+        if not (sessions := self._query(catalog.maintenance, sql)["sessions"]):
+            return None
+        what = "\n    ".join(["other roles' sessions block a rename:", *map(sanitize, sessions)])
+        statement = f"SELECT pg_terminate_backend(pid) {others}"
+        fix = f"once the services have stopped, run as an admin: {statement}"
+        return OpsError(self.mask(what), self.mask(fix))
 
     @property
     def _role(self) -> str:
         return _identifier(self.mask(self.login["PGUSER"]))
 
-    def _sessions(self, catalog: Catalog, restored: str) -> list[str]:
-        names = f"{_literal(self.live)}, {_literal(restored)}"
-        sql = f"""SELECT jsonb_build_object('sessions', ARRAY(
-          SELECT format('pid %s of the role %s on %s (%s)', pid, usename, datname, application_name)
-          FROM pg_stat_activity WHERE usename IS NOT NULL AND datname IN ({names})))"""
-        try:
-            return list(self._query(catalog.maintenance, sql)["sessions"])
-        except OpsError:  # The rename's own error matters more.
-            return []
+    def _rename(self, catalog: Catalog, *renames: tuple[str, str]) -> None:
+        """Each gets its own transaction, because Neon reorders the renames of one."""
+        commands = [f"--command={_renaming(old, new)}" for old, new in renames]
+        options = ("--set=ON_ERROR_STOP=1", "--output=/dev/null")
+        self._run(catalog.maintenance, *options, *commands, container=_RENAME)
 
     def _query(self, database: str, sql: str) -> dict[str, Any]:
         """Run a query that returns one JSON object. The pod's log also has any warnings."""
-        for line in self._run(database, sql).splitlines():
+        for line in self._run(database, f"--command={sql}").splitlines():
             if line.startswith("{"):
                 return dict(json.loads(line))
         raise OpsError("the output of psql could not be read", "rerun the command")
 
     @waiting_for("the database")
-    def _run(self, database: str, sql: str, container: str = "psql") -> str:
-        pod = psql_pod(["--no-align", "--tuples-only", f"--command={sql}"], container)
+    def _run(self, database: str, *options: str, container: str = "psql") -> str:
+        pod = psql_pod(["--no-align", "--tuples-only", *options], container)
         code, output = capture(self.cluster, DATABASE, pod, {**self.login, "PGDATABASE": database})
         if code:
             lines = map(sanitize, output.strip().splitlines())
@@ -147,27 +200,27 @@ class Server:
         return output
 
 
-def wait_for_earlier_rename(cluster: Cluster, report: Report) -> None:
-    """Wait for the pod of a killed switch, which could still rename the databases."""
+def renaming_pods(cluster: Cluster) -> list[str]:
+    """Return the pods of a killed switch that could still rename the databases."""
+    pods = pods_of(cluster, [DATABASE + RUN])
+    return [name_of(pod) for pod in pods if filled(pod.spec).containers[0].name == _RENAME]
 
+
+def wait_for_earlier_rename(cluster: Cluster, report: Report) -> None:
     def running() -> list[str]:
-        return [
-            f"the pod {name_of(pod)} of the earlier run must finish its rename"
-            for pod in pods_of(cluster, [DATABASE + RUN])
-            if filled(pod.spec).containers[0].name == _RENAME
-        ]
+        names = renaming_pods(cluster)
+        return [f"the pod {name} of the earlier run must finish its rename" for name in names]
 
     wait_until(running, math.inf, report)
 
 
-def _renaming(old: str, new: str) -> list[str]:
+def _renaming(old: str, new: str) -> str:
     """First end the role's own sessions, which a pooler keeps after their clients have gone."""
-    return [
-        "SELECT pg_stat_clear_snapshot()",
+    return (
         "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity "
-        f"WHERE datname = {_literal(old)} AND usename = session_user",
-        f"ALTER DATABASE {_identifier(old)} RENAME TO {_identifier(new)}",
-    ]
+        f"WHERE datname = {_literal(old)} AND usename = session_user; "
+        f"ALTER DATABASE {_identifier(old)} RENAME TO {_identifier(new)}"
+    )
 
 
 def _identifier(name: str) -> str:

@@ -11,7 +11,8 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config import changes
 from honeydue.errors import OpsError
-from honeydue.production.application.database.jobs import libpq_variables
+from honeydue.production.application.database.jobs import RESTORING, libpq_variables
+from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.switch_marker import Progress, Switch
 from honeydue.release.report.summary import Line
@@ -29,6 +30,8 @@ class SwitchPlan:
     catalog: Catalog | None
     """None for a restore at the vendor."""
     question: str = "Switch the database?"
+    asks_for_a_fact: bool = False
+    """True if `--yes` must not answer the question."""
 
     @property
     def waits_for_the_vendor(self) -> bool:
@@ -43,7 +46,7 @@ class SwitchPlan:
 def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | None) -> SwitchPlan:
     """Plan the `wanted` switch, which resumes or supersedes an `earlier` one. Raises OpsError."""
     _require_the_deployed_address(rollback, wanted)
-    server = _server(cluster, rollback)
+    server = server_of(cluster, rollback)
     if not wanted.restored:
         return _plan_at_the_vendor(server, rollback, wanted, earlier)
 
@@ -53,6 +56,9 @@ def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | Non
             f"{server.title} is the database in use",
             f"specify the restored one. For a restore in place: {at_the_vendor.command}",
         )
+    if wanted.restored.startswith(RESTORING):
+        what = f"the restore into {wanted.restored} has not finished"
+        raise OpsError(what, f"choose a backup, and restore it again: {suggest.ops('database')}")
     catalog = server.catalog(wanted.restored)
     earlier = _with_any_rename(earlier, server, catalog) if earlier else None
     is_the_same = earlier and earlier.restored == wanted.restored
@@ -60,16 +66,20 @@ def make(cluster: Cluster, rollback: Plan, wanted: Switch, earlier: Switch | Non
         return SwitchPlan(_resumed(earlier, wanted), rollback, server, catalog)
 
     if wanted.restored not in catalog.oids:
+        steps = [Step("to list the databases", suggest.ops("database psql -- --list"))]
+        if rollback.settings.database.backups and not earlier:
+            purpose = "if that switch was interrupted, the latest backup has the old data, so run"
+            steps.append(Step(purpose, suggest.ops("database backup")))
         raise OpsError(
             f"the database {wanted.restored} does not exist. After a switch, it is {server.title}",
-            f"to list the databases: {suggest.ops('database psql -- --list')}",
+            Advice(steps).render(),
         )
     server.require_permission(catalog, wanted.restored)
-    server.require_tables(wanted.restored)
+    server.require_usable(catalog, wanted.restored)
     found = {
         "restored_oid": catalog.oids[wanted.restored],
-        "kept_as": _unused_name(catalog) if server.live in catalog.oids else "",
-        "follows_another": bool(earlier and earlier.has_replaced_data),
+        "kept_as": _name_of_the_old_database(server, catalog, earlier),
+        "follows_another": bool(earlier and _may_have_replaced_data(earlier)),
     }
     return SwitchPlan(wanted.model_copy(update=found), rollback, server, catalog)
 
@@ -78,25 +88,28 @@ def _plan_at_the_vendor(
     server: Server, rollback: Plan, wanted: Switch, earlier: Switch | None
 ) -> SwitchPlan:
     if earlier and earlier.restored:
-        what = f"the switch to {earlier.restored} is unfinished, so specify that database"
-        raise OpsError(what, earlier.advice.render())
+        raise OpsError(f"the switch to {earlier.restored} is unfinished, so specify that database")
     if not earlier or earlier.progress is Progress.BEGUN:
         return SwitchPlan(wanted, rollback, server, None, "Stop every service?")
     server.require_tables(server.live)
     if earlier.progress is Progress.WAITING_FOR_THE_VENDOR:
         switch = wanted.model_copy(update={"progress": Progress.DATA_REPLACED})
-        return SwitchPlan(switch, rollback, server, None, "Has your vendor finished the restore?")
+        question = "Has your vendor finished the restore?"
+        return SwitchPlan(switch, rollback, server, None, question, asks_for_a_fact=True)
     return SwitchPlan(_resumed(earlier, wanted), rollback, server, None)
 
 
-def require_unchanged_data(cluster: Cluster, rollback: Plan, switch: Switch) -> None:
+def require_unchanged_data(server: Server, switch: Switch) -> None:
     """Raise OpsError if this switch has replaced the data, so that it cannot be given up."""
     if switch.restored and not switch.has_replaced_data:
-        server = _server(cluster, rollback)
         switch = _with_any_rename(switch, server, server.catalog(switch.restored))
     if switch.has_replaced_data:
         what = "the data has already been replaced, so the deployed release must not start on it"
         raise OpsError(what, switch.advice.render())
+
+
+def _may_have_replaced_data(switch: Switch) -> bool:
+    return switch.has_replaced_data or switch.progress is Progress.WAITING_FOR_THE_VENDOR
 
 
 def _require_the_deployed_address(rollback: Plan, wanted: Switch) -> None:
@@ -111,7 +124,7 @@ def _require_the_deployed_address(rollback: Plan, wanted: Switch) -> None:
     raise OpsError(what, str(wanted.keeping_the_settings))
 
 
-def _server(cluster: Cluster, rollback: Plan) -> Server:
+def server_of(cluster: Cluster, rollback: Plan) -> Server:
     """Log in as the services will, but bypass a pooler even if that revision did not know how."""
     login = libpq_variables(rollback.settings)
     if direct := changes.value(rollback.history.config, changes.DIRECT_HOST):
@@ -135,7 +148,12 @@ def _resumed(earlier: Switch, wanted: Switch) -> Switch:
     return earlier.model_copy(update=changed)
 
 
-def _unused_name(catalog: Catalog) -> str:
+def _name_of_the_old_database(server: Server, catalog: Catalog, earlier: Switch | None) -> str:
+    """Return an unused name for it, or the one that a switch killed between its renames gave it."""
+    if server.live not in catalog.oids:
+        if earlier and earlier.progress is Progress.BEGUN and earlier.kept_as in catalog.oids:
+            return earlier.kept_as
+        return ""
     name = f"replaced_{datetime.now(UTC):%Y%m%d_%H%M%S}"
     while name in catalog.oids:
         name += "_2"

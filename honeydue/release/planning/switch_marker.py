@@ -50,7 +50,7 @@ class Switch(Stored):
     kept_as: str = ""
     """The old database's new name. Empty if there is none to keep."""
     follows_another: bool = False
-    """True if it has superseded an unfinished switch that had already replaced the data."""
+    """True if it has superseded an unfinished switch that may have replaced the data."""
 
     @property
     def command(self) -> str:
@@ -73,18 +73,24 @@ class Switch(Stored):
         return self.follows_another or self.progress >= Progress.DATA_REPLACED
 
     @property
-    def advice(self) -> Advice:
+    def ways_to_finish(self) -> list[Step]:
         resume = Step("to resume the switch", self.command)
-        abort = Step(
-            "to give up, and start the deployed release on unchanged data",
-            suggest.ops("database switch", abort=True),
-        )
         if self.progress is Progress.WAITING_FOR_THE_VENDOR:
             resume = Step("once your vendor has restored the data", self.command)
         if self.has_replaced_data:
             purpose = "if that revision cannot start, rerun it with another --to from this list"
-            return Advice([resume, Step(purpose, suggest.ops("releases"))])
-        return Advice([resume, abort], is_decision=self.progress is Progress.WAITING_FOR_THE_VENDOR)
+            return [resume, Step(purpose, suggest.ops("releases"))]
+        purpose = "to give up, and start the deployed release on unchanged data"
+        return [resume, Step(purpose, suggest.ops("database switch", abort=True))]
+
+    @property
+    def advice(self) -> Advice:
+        last_resort = Step(
+            "if neither can work, end the switch without starting anything, and then deploy",
+            suggest.ops("database switch", force_end=True, keep_redis=self.keep_redis),
+        )
+        is_waiting = self.progress is Progress.WAITING_FOR_THE_VENDOR
+        return Advice([*self.ways_to_finish, last_resort], is_decision=is_waiting)
 
     def refusal(self) -> OpsError:
         what = "a database switch is unfinished, and only it may start the services"

@@ -149,12 +149,66 @@ def test_another_roles_session_is_named_and_neither_database_is_renamed(
     with session(server, "metabase", "restored") as client:
         assert prod.ops(SWITCH) == 4
         assert is_connected(client)
-    assert re.search(r"pid \d+ of the role metabase on restored \(psql\)", prod.output)
-    assert (notes_in(server, "app"), "flush" in damaged.events) == ("damaged", False)
+        error = prod.output.partition("error:")[2]
+        assert re.search(r"pid \d+ of the role metabase on restored \(psql\)", error)
+        assert (notes_in(server, "app"), "flush" in damaged.events) == ("damaged", False)
+
+        server.admin(re.findall("as an admin: (.*)", error)[0])
+
+        assert prod.ops(SWITCH) == 0
+    assert notes_in(server, "app") == "restored"
+
+
+def test_another_roles_session_is_a_warning_before_the_downtime(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    with session(server, "metabase", "app"), session(server, "metabase", "postgres") as elsewhere:
+        assert prod.changes_nothing(f"{SWITCH} --dry-run") == 0
+        assert re.findall(r"of the role (\w+ on \w+)", prod.output) == ["metabase on app"]
+        (statement,) = re.findall("as an admin: (.*)", prod.output)
+
+        command = SWITCH.removesuffix("--yes")
+        assert prod.ops(command, typed=["y"], meanwhile=lambda: server.admin(statement)) == 0
+
+        assert statement in prod.output.partition("[y/N]")[0]
+        assert is_connected(elsewhere)
+
+
+@pytest.mark.parametrize(
+    ("command", "data"), [(SWITCH, "restored"), ("database switch --abort --yes", "damaged")]
+)
+def test_after_a_kill_between_the_renames_it_can_be_resumed_or_given_up(
+    prod: FakeProduction, damaged: Damaged, server: Postgres, command: str, data: str
+) -> None:
+    damaged.kill_between_the_renames()
+    names = server.query("SELECT datname FROM pg_database", database="postgres").split()
+    assert ("app" in names, "restored" in names) == (False, True)
+
+    assert prod.ops(command) == 0
+
+    assert notes_in(server, "app") == data
+
+
+def test_a_copy_that_an_admin_has_filled_is_refused_until_the_application_can_use_it(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    of_the_vendor = "CREATE SCHEMA vendor; CREATE TABLE vendor.audit ()"
+    server.query(of_the_vendor, database="app", user="postgres")
+    server.admin("DROP DATABASE restored")
+    server.admin("CREATE DATABASE restored")
+    tables = 'CREATE SCHEMA "Shop"; CREATE TABLE "Shop".orders (id serial); CREATE SEQUENCE bills'
+    server.query(f"{of_the_vendor}; {tables}", database="restored", user="postgres")
+    for cause in ("does not own the database restored", "permission denied"):
+        prod.refuses(SWITCH, cause)
+        statements = re.findall("as an admin.*?: (.*)", prod.output)[0]
+        assert "vendor" not in statements
+        server.query(statements, database="restored", user="postgres")
+    assert damaged.events == []
 
     assert prod.ops(SWITCH) == 0
 
-    assert notes_in(server, "app") == "restored"
+    write = """INSERT INTO "Shop".orders DEFAULT VALUES RETURNING id, nextval('bills')"""
+    assert server.query(write, database="app", user=ROLE) == "1|1"
 
 
 def test_it_ends_the_roles_sessions_only_on_the_two_databases(

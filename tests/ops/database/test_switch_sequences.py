@@ -53,7 +53,7 @@ def happen(prod: FakeProduction, damaged: Damaged, command: str, accident: str) 
         damaged.program.ends["aaaaaaa"] = "is killed"
     was_switching, starts = read(prod.stack.connect()), damaged.events.count("deploy")
     with suppress(Killed):
-        prod.ops(command)
+        prod.ops(command, piped=["yes"])
 
     if damaged.events.count("deploy") > starts:
         assert command.startswith("database switch") or not was_switching, "33"
