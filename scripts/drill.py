@@ -102,7 +102,7 @@ def drill(home: Home) -> int:
         phases.append((time.monotonic(), "restoring the latest database backup"))
         ops(clone, "database", "restore", "latest", "restored", "--yes")
         phases.append((time.monotonic(), "switching to it"))
-        # The history was lost, so the rebuild is its first revision.
+        # The history was lost, so the restore names no revision. The rebuild is the first.
         ops(clone, "database", "switch", "restored", "--to", "1", "--yes")
         phases.append((time.monotonic(), "the restored database is in use"))
     assert server.query("SELECT count(*) FROM drill") == "100000"

@@ -183,7 +183,8 @@ def test_a_killed_database_switch_leaves_each_acknowledged_write_in_exactly_one_
         log_in(browser)
         token = csrf_token(browser, "/category/create")
         output_of(operator, *OPS, "database", "backup")
-        output_of(operator, *OPS, "database", "restore", "latest", "restored", "--yes")
+        advice = output_of(operator, *OPS, "database", "restore", "latest", "restored", "--yes")
+        assert f"ops database switch restored --to {revision}\n" in advice
         with creating_categories(browser, token) as acknowledged:
             user.soon(lambda: len(acknowledged) > 5)
             operator.kill_at("is stopping", *switch)

@@ -312,6 +312,7 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     assert_fully_serving(operator, user)
     advice = output_of(operator, *OPS, "database", "restore", "latest", "restored", "--yes")
     assert "of db.honeydue.test:5432/honeydue (manual)" in advice
+    assert "ops database switch restored --to REVISION" in advice, "its history was lost"
     assert server.query("SELECT count(*) FROM people", database="restored") == "1000"
     assert server.query("SELECT to_regclass('people')") == "", "the live database is unchanged"
 
