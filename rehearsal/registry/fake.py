@@ -1,7 +1,8 @@
 """A fake registry that stores only digests, for rehearsals without IMAGES=1.
 
 The fake `docker` in rehearsal/images.py writes each digest to a file such as
-<folder>/honeydue-api/237c6b8. The same port responds to Docker daemon pings, because Pulumi's
+<folder>/honeydue-api/237c6b8. An image exists only while a tag points to it, so a push that moves
+its tag deletes it, as in Gitea. The same port responds to Docker daemon pings, because Pulumi's
 docker provider requires a daemon even to read from a registry.
 """
 
