@@ -38,6 +38,8 @@ class Edge(pulumi.ComponentResource):
 
     origin: OriginPair | None
     """The nodes' origin certificate, or None if Cloudflare connects to them over HTTP."""
+    origin_pull: pulumi.Resource | None
+    """See `Zone.origin_pull`."""
 
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
@@ -51,6 +53,7 @@ class Edge(pulumi.ComponentResource):
         zone_args = ZoneArgs(dns=dns, hosts=args.hosts, shared=args.shared)
         self._zone = Zone(name, zone_args, child)
         self.origin = self._zone.origin
+        self.origin_pull = self._zone.origin_pull
         self.register_outputs({})
 
     def route_traffic(
