@@ -8,6 +8,8 @@ from typing import Protocol, TypeVar
 
 from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodStatus
 from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
@@ -130,3 +132,10 @@ def main_state(pod: Pod) -> ContainerState:
     """Return the state of the pod's first regular (non-init) container."""
     containers = status_of(pod).containerStatuses
     return state_of(containers[0]) if containers else ContainerState()
+
+
+def replicas_of(workload: Deployment | CronJob) -> int:
+    """Return the wanted number of pods. For a CronJob, 1 means that it is not suspended."""
+    if isinstance(workload, CronJob):
+        return int(not filled(workload.spec).suspend)
+    return filled(workload.spec).replicas or 0

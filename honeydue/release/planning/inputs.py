@@ -11,7 +11,7 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Node
 
 from honeydue.clients.kubernetes.cluster import Cluster, k3s_version
-from honeydue.clients.kubernetes.objects import filled, is_true, name_of
+from honeydue.clients.kubernetes.objects import filled, is_true, name_of, replicas_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config.changes import Config
 from honeydue.config.models.settings import Settings
@@ -33,6 +33,8 @@ class ProductionState:
     drifts: Sequence[detection.Drift] = ()
     unavailable: Collection[str] = ()
     """The Deployments without an available pod."""
+    running: Collection[str] | None = None
+    """The workloads that are neither scaled to zero nor suspended. None if they were not read."""
     generations: revert.Generations = field(default_factory=dict)
     node_readiness: Mapping[str, bool] | None = None
     """None if there is no cluster, or it was unreachable."""
@@ -60,6 +62,7 @@ class ProductionState:
                 for deployment in deployments
                 if not filled(deployment.status).availableReplicas
             ],
+            running=[name_of(workload) for workload in workloads if replicas_of(workload)],
             generations=revert.generations(workloads),
             node_readiness={name_of(node): is_true(node, "Ready") for node in nodes.result()},
             too_old_k3s=next(filter(is_too_old, versions), ""),

@@ -104,7 +104,8 @@ def prepare(request: RunRequest) -> Preflight:
     require_usable_cluster(settings.cluster, servers)
     if production.has_dead_nodes and not plan.is_urgent and (cluster := cluster_of(previous)):
         rollout.require_replaceable(cluster, *plan.diff.restarts)
-    preflight = Preflight(plan, production, servers, move_state.read(settings, previous))
+    move = move_state.read(settings, previous, production.running, is_offline=not plan.uses_vendors)
+    preflight = Preflight(plan, production, servers, move)
     if plan.uses_vendors:
         hosts.check_new_hosts(plan, previous, preflight.new_hosts)
         hosts.warn_of_a_wrong_mode(settings)
