@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from ipaddress import ip_network
 from typing import Final
 
 from honeydue.config.changes import Config, leaves, leaves_of_file
@@ -16,6 +17,8 @@ from honeydue.config.models import services, validators
 from honeydue.config.models.base import Error
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
+from honeydue.config.models.traefik import IpStrategy
+from honeydue.config.networks import PINNED
 from honeydue.errors import NEXT_LINE
 
 _B2: Final = {
@@ -64,6 +67,7 @@ def in_settings(settings: Settings) -> Iterator[Error]:
     yield from _public_variables(settings)
     for service in settings.services.values():
         yield from _service(service)
+        yield from _allow_lists(service)
 
 
 def _variables(settings: Settings) -> Iterator[Error]:
@@ -109,3 +113,29 @@ def _service(service: Service) -> Iterator[Error]:
             cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
             fix = "use another path, such as /etc/secrets, or mount single files"
             yield Error((*place, "files", path), cause, fix)
+
+
+def _allow_lists(service: Service) -> Iterator[Error]:
+    """A cluster that is set up manually often admits only Cloudflare in this way."""
+    for index, middleware in enumerate(service.middlewares):
+        allowed = middleware.ip_allow_list
+        if not allowed or _checks_the_proxy(allowed.ip_strategy):
+            continue
+        if found := next(filter(_is_cloudflares, allowed.source_range), ""):
+            yield Error(
+                ("services", service.name, "middlewares", index, "ipAllowList", "sourceRange"),
+                f"has Cloudflare's range {found}, but is compared with the visitor's address, so "
+                "visitors would be rejected",
+                "list your own addresses, or delete the middleware. The firewall already admits "
+                "only Cloudflare",
+            )
+
+
+def _checks_the_proxy(strategy: IpStrategy | None) -> bool:
+    """With a strategy that selects no entry of X-Forwarded-For, Traefik uses the peer's address."""
+    return strategy is not None and not strategy.depth and not strategy.excluded_ips
+
+
+def _is_cloudflares(text: str) -> bool:
+    network = ip_network(text, strict=False)
+    return any(network[0] in own and network[-1] in own for own in map(ip_network, PINNED))
