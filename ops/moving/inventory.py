@@ -8,6 +8,7 @@ from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple
+from urllib.parse import unquote
 
 from lightkube.resources.apps_v1 import DaemonSet, StatefulSet
 from lightkube.resources.batch_v1 import CronJob
@@ -21,6 +22,7 @@ from honeydue.production.application.traefik_middlewares import ANNOTATION
 from ops.moving.sides import Side
 
 _TRAEFIK: Final = "/apis/traefik.io/v1alpha1"
+_REDIS_URL: Final = re.compile(r"redis://[^:@/]*:(.+)@")
 
 Json = Mapping[str, Any]
 Data = Mapping[tuple[str, str], Mapping[str, str]]
@@ -30,6 +32,11 @@ Data = Mapping[tuple[str, str], Mapping[str, str]]
 class Setting(NamedTuple):
     kind: Literal["container", "command", "variable", "file"]
     name: str
+
+    @property
+    def basename(self) -> str:
+        """A secret may be a file in one cluster, and a variable of the same name in the other."""
+        return posixpath.basename(self.name)
 
 
 Settings = dict[Setting, set[str]]
@@ -46,6 +53,26 @@ class LiveRoute(NamedTuple):
 
 def workloads(side: Side) -> dict[str, Settings]:
     """Return each workload's settings. One that a move cannot stop has its kind as a prefix."""
+    found = {
+        name: {key: settings[key] for key in settings if key.basename not in OF_REDIS}
+        for name, settings in _stoppable(side).items()  # Each cluster has its own Redis.
+    }
+    found |= {f"DaemonSet {name_of(item)}": {} for item in side.cluster.all(DaemonSet)}
+    found |= {f"StatefulSet {name_of(item)}": {} for item in side.cluster.all(StatefulSet)}
+    return found
+
+
+def redis_password(side: Side) -> str:
+    """Return the application's REDIS_PASSWORD, or else the password in its REDIS_URL, or ""."""
+    given: dict[str, list[str]] = defaultdict(list)
+    for settings in _stoppable(side).values():
+        for setting, values in settings.items():
+            given[setting.basename] += values
+    in_urls = [unquote(url[1]) for url in map(_REDIS_URL.match, given["REDIS_URL"]) if url]
+    return next(iter(given["REDIS_PASSWORD"] + in_urls), "")
+
+
+def _stoppable(side: Side) -> dict[str, Settings]:
     cluster = side.cluster
     data = {("configMap", name_of(item)): item.data or {} for item in cluster.all(ConfigMap)}
     for secret in cluster.all(Secret):
@@ -57,8 +84,6 @@ def workloads(side: Side) -> dict[str, Settings]:
     for item in side.workloads():
         owner: Any = filled(item.spec).jobTemplate if isinstance(item, CronJob) else item
         found[name_of(item)] = _settings(name_of(item), owner.spec.template.spec.to_dict(), data)
-    found |= {f"DaemonSet {name_of(item)}": {} for item in cluster.all(DaemonSet)}
-    found |= {f"StatefulSet {name_of(item)}": {} for item in cluster.all(StatefulSet)}
     return found
 
 
@@ -72,12 +97,12 @@ def _settings(workload: str, pod: Json, data: Data) -> Settings:
         words = [*container.get("command", ()), *container.get("args", ())]
         found[Setting("command", "")].add(repr(words))
         for name, value in _variables(container, data).items():
-            if value and name not in OF_REDIS:  # Each cluster has its own Redis.
+            if value:
                 found[Setting("variable", name)].add(value)
         for mount in container.get("volumeMounts", ()):
             for file, value in volumes.get(mount["name"], {}).items():
                 inside = posixpath.relpath(file, mount.get("subPath") or ".")
-                if not inside.startswith("..") and file not in OF_REDIS:
+                if not inside.startswith(".."):
                     path = posixpath.normpath(f"{mount['mountPath']}/{inside}")
                     found[Setting("file", path)].add(value.strip())
     return dict(found)
