@@ -11,7 +11,6 @@ from typing import Any, Final, Literal, NamedTuple
 from urllib.parse import unquote
 
 from lightkube.resources.apps_v1 import DaemonSet, StatefulSet
-from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import ConfigMap, Secret
 from lightkube.resources.networking_v1 import Ingress
 
@@ -19,7 +18,7 @@ from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes
 from honeydue.clients.kubernetes.objects import annotation, filled, name_of
 from honeydue.config.models.variables import OF_REDIS
 from honeydue.production.application.traefik_middlewares import ANNOTATION
-from ops.moving.sides import Side
+from ops.moving.sides import Side, pod_spec
 
 _TRAEFIK: Final = "/apis/traefik.io/v1alpha1"
 _REDIS_URL: Final = re.compile(r"redis://[^:@/]*:(.+)@")
@@ -80,11 +79,8 @@ def _stoppable(side: Side) -> dict[str, Settings]:
             key: b64decode(text).decode(errors="replace")
             for key, text in (secret.data or {}).items()
         }
-    found: dict[str, Settings] = {}
-    for item in side.workloads():
-        owner: Any = filled(item.spec).jobTemplate if isinstance(item, CronJob) else item
-        found[name_of(item)] = _settings(name_of(item), owner.spec.template.spec.to_dict(), data)
-    return found
+    pods = {name_of(item): pod_spec(item).to_dict() for item in side.workloads()}
+    return {name: _settings(name, pod, data) for name, pod in pods.items()}
 
 
 def _settings(workload: str, pod: Json, data: Data) -> Settings:

@@ -22,7 +22,7 @@ from ops.moving import redis
 from ops.moving.sides import Side, correct_the_kubeconfig
 
 QUIET_MINUTES: Final = range(1, 55)
-"""The minutes of an hour (UTC) in which the pause may begin."""
+"""The minutes of an hour (UTC) in which the old pods may stop. The other steps take a few more."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,6 +37,8 @@ class MovePlan:
     stopped: dict[str, datetime]
     """The workloads that an earlier run has stopped, although their cluster has the users."""
     reaches_source: bool
+    stop_seconds: int
+    """How long the source's pods may take to exit."""
     copies_redis: bool
     force: bool
     warnings: list[str]
@@ -91,6 +93,7 @@ def make_plan(
         is_switched=is_switched,
         stopped=stopped,
         reaches_source=bool(source_identity),
+        stop_seconds=source.stop_seconds() if source_identity else 0,
         copies_redis=copies_redis,
         force=force,
         warnings=warnings,
@@ -104,7 +107,9 @@ def refuse_near_a_full_hour(plan: MovePlan) -> None:
     """
     is_urgent = not plan.moves_to_the_new_cluster or plan.stopped or not plan.reaches_source
     now = datetime.now(UTC)
-    if is_urgent or not workers(plan.settings.services) or now.minute in QUIET_MINUTES:
+    minutes = range(now.minute, now.minute + (now.second + plan.stop_seconds) // 60 + 1)
+    is_quiet = all(minute % 60 in QUIET_MINUTES for minute in minutes)
+    if is_urgent or is_quiet or not workers(plan.settings.services):
         return
     later = now + timedelta(minutes=(QUIET_MINUTES.start - now.minute) % 60)
     raise OpsError(
