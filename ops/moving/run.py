@@ -10,14 +10,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NoReturn
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.kubernetes.objects import filled
+from honeydue.config.models.settings import Settings
 from honeydue.diagnostics import urls
-from honeydue.errors import OpsError
+from honeydue.diagnostics.url_checks import checks_of
+from honeydue.errors import NEXT_LINE, OpsError
 from honeydue.local.durations import duration
+from honeydue.local.waiting import wait_until
 from honeydue.production.cloudflare import move_records
 from honeydue.production.cloudflare.move_records import ClusterName
 from honeydue.release.planning.advice import Advice, Step
@@ -29,6 +34,8 @@ from ops.terminal import phase, say, url_table
 
 FORCED_WAIT_SECONDS: Final = 90
 """How long --force waits for the source's pods. Those of a dead node never exit."""
+STILL_SERVED_SECONDS: Final = 30
+"""If the site still responds this long after the old cluster has stopped, another one serves it."""
 _DOWN: Final = "THE SITE IS DOWN, and the move is unfinished"
 
 Command = Callable[[ClusterName], str]
@@ -50,8 +57,13 @@ def run(stack: Stack, plan: MovePlan, command: Command) -> None:
     stack.changes.append("move")
     began = plan.down_since or datetime.now(UTC)
     unfinished = f"the users are on the {target.name} cluster, but the move is unfinished"
-    with _explaining(unfinished if plan.is_switched else _DOWN, plan, command):
+    in_the_pause = unfinished if plan.is_switched else _DOWN
+    with _explaining(in_the_pause, plan, command):
         last_runs = _stop_the_source(plan)
+        still_served = _still_served(settings) if plan.moves_to_the_new_cluster else ""
+    if still_served:
+        _give_up(stack, plan, still_served)
+    with _explaining(in_the_pause, plan, command):
         if plan.copies_redis:
             with phase("copying Redis"):
                 redis.copy(source, target)
@@ -107,6 +119,41 @@ def _stop_the_source(plan: MovePlan) -> dict[str, datetime]:
             raise
         say(f"warning: {error.what}. Tasks may be left behind, or may run twice.", "yellow")
         return {}
+
+
+def _still_served(settings: Settings) -> str:
+    """Return the primary service's health URL if it keeps returning 2xx, and otherwise ""."""
+    checks = checks_of(settings.services)
+    if not checks:
+        return ""
+    check = replace(checks[0], is_required=True)  # It then bypasses caches, and is not redirected.
+
+    def served() -> list[str]:
+        results = urls.check([check] * 3)  # A cluster that serves may still fail one request.
+        return [
+            check.url for result in results if 200 <= result.status < 300 and not result.blocked
+        ]
+
+    with phase("checking that the site has stopped"):
+        return check.url if wait_until(served, STILL_SERVED_SECONDS) else ""
+
+
+def _give_up(stack: Stack, plan: MovePlan, url: str) -> NoReturn:
+    """Restart what this run has stopped. Otherwise two clusters would run a worker."""
+    kubeconfig = filled(plan.settings.move).kubeconfig
+    error = OpsError(
+        f"nothing was moved: {url} is still served, so a cluster has the users that "
+        f"the kubeconfig {kubeconfig} cannot stop",
+        f"{sides.correct_the_kubeconfig()}{NEXT_LINE}"
+        "If no kubeconfig works, power off the old servers, and rerun the command with --force",
+    )
+    try:
+        if plan.reaches_source:
+            plan.source.resume(plan.source.stopped().keys() - plan.stopped.keys())
+        stack.changes.pop()
+    except OpsError as failure:
+        error.add_line(f"what this run has stopped there was not restarted: {failure.what}")
+    raise error
 
 
 def _require_working(results: list[urls.UrlResult], what: str) -> None:
