@@ -195,5 +195,3 @@ def _report(plan: MovePlan, seconds: float, command: Command) -> None:
         say(f"If the {plan.source.name} cluster responds again, stop its workers at once: {rerun}")
     elif plan.down_since or not plan.is_switched:
         say(f"Users were affected for {duration(seconds)}.")
-    if plan.reaches_source or plan.target.name == "new":
-        say(f"Now record that in Pulumi's state: {suggest.ops('repair')}")
