@@ -28,3 +28,10 @@ def test_an_edited_address_in_our_own_record_is_reported(prod: FakeProduction) -
     (found,) = (found for found in prod.findings() if "192.0.2.66" in found["cause"])
     assert found["critical"]
     assert found["fix"] == "to revert manual changes: ops repair"
+
+
+def test_an_unknown_record_is_reported_once_the_users_have_moved(prod: FakeProduction) -> None:
+    prod.edit({"honeydue:move": {"kubeconfig": "old.yaml"}})
+    prod.clouds.add_record(HOST, "192.0.2.66", "")
+    found = [finding for finding in prod.findings() if finding["about"] == "DNS"]
+    assert [finding["symptom"] for finding in found] == ["unknown record"]
