@@ -1,7 +1,7 @@
 """The "old" cluster of a move: a manually installed production that Pulumi does not manage.
 
-It has one node with a real API server and a real Traefik that serves only HTTP. Once it exists, the
-sample application runs as real processes in both clusters (processes.py).
+It has one node with a real API server and a real Traefik, behind a zone in `strict` mode. Once it
+exists, the sample application runs as real processes in both clusters (processes.py).
 """
 
 from __future__ import annotations
@@ -11,17 +11,19 @@ import json
 import subprocess
 import time
 import uuid
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
 import httpx
-from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from rehearsal import serve
+from rehearsal.clouds.cloudflare import origin_ca
 from rehearsal.clouds.cloudflare.records import normalise
 from rehearsal.clouds.hetzner import FakeHetzner
-from rehearsal.clouds.http import Call, Reply, Store
+from rehearsal.clouds.http import Call, Reply, State, Store
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster import commands
 from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
@@ -37,6 +39,7 @@ from rehearsal.traffic.definitions import definitions
 from rehearsal.traffic.routing import Routing
 
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
+CERTIFICATE: Final = "certificate.json"
 ZONE: Final = "honeydue.test"
 NETWORK: Final = 2**31 - 1  # Also the server's ID. It is far above the fake Hetzner's IDs.
 AUTHORITIES: Final = (
@@ -64,6 +67,24 @@ The old production is running. Move it as described in docs/moving-in.md:
 The last command will list what you still have to translate from
 {OBJECTS[-1]}
 """
+
+
+def _origin_certificate(cloudflare: State) -> dict[str, object]:
+    """Return the Secret with a certificate from the fake Cloudflare's Origin CA."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    lifetime = (now - timedelta(minutes=5), now + timedelta(days=365))
+    certificate = origin_ca.issue(cloudflare, key.public_key(), [ZONE, f"*.{ZONE}"], lifetime)
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "origin", "namespace": "honeydue"},
+        "type": "kubernetes.io/tls",
+        "stringData": {
+            "tls.crt": certificate.public_bytes(Encoding.PEM).decode(),
+            "tls.key": private.decode(),
+        },
+    }
 
 
 class OldProduction:
@@ -152,7 +173,8 @@ class OldProduction:
         replace_file(
             crds, json.dumps({"apiVersion": "v1", "kind": "List", "items": list(definitions())})
         )
-        return all(self._kubectl("apply", f"--filename={file}") for file in (crds, *OBJECTS))
+        files = (crds, *OBJECTS, self.folder / CERTIFICATE)
+        return all(self._kubectl("apply", f"--filename={file}") for file in files)
 
     def _kubectl(self, *words: str) -> bool:
         command = [str(KUBERNETES.bin / "kubectl"), f"--kubeconfig={self.kubeconfig}", *words]
@@ -162,7 +184,8 @@ class OldProduction:
     def _point_the_zone_here(self) -> None:
         with self._zone.transaction() as state:
             zone = next(iter(state["zones"]))
-            state["settings"][zone]["ssl"]["value"] = "flexible"
+            state["settings"][zone]["ssl"]["value"] = "strict"
+            replace_file(self.folder / CERTIFICATE, json.dumps(_origin_certificate(state)), 0o600)
             hosts = (ZONE, f"admin.{ZONE}", f"servers.{ZONE}")
             records = [(name, "A", self._address) for name in hosts]
             records.append((f"api.{ZONE}", "CNAME", f"servers.{ZONE}"))

@@ -1,4 +1,4 @@
-# A manually built production. It has no TLS, and more than Pulumi.rehearsal.yaml declares: another
+# A manually built production. It has more than Pulumi.rehearsal.yaml declares: another
 # SECRET_KEY, a password for the admin panel, middlewares, a nightly job and a log collector.
 apiVersion: v1
 kind: Namespace
@@ -171,6 +171,7 @@ metadata:
   annotations:
     traefik.ingress.kubernetes.io/router.middlewares: honeydue-security-headers@kubernetescrd
 spec:
+  tls: [{ secretName: origin }] # old_production.py creates it
   rules:
     - host: api.honeydue.test
       http: &api

@@ -33,5 +33,9 @@ spec:
             - --entryPoints.web.address=:80/tcp
             - --entryPoints.web.forwardedHeaders.trustedIPs=173.245.48.0/20
             - --entryPoints.web.http.middlewares=kube-system-old@kubernetescrd
+            - --entryPoints.websecure.address=:443/tcp
+            - --entryPoints.websecure.forwardedHeaders.trustedIPs=173.245.48.0/20
+            - --entryPoints.websecure.http.middlewares=kube-system-old@kubernetescrd
+            - --entryPoints.websecure.http.tls=true
             - --providers.kubernetesingress
             - --providers.kubernetescrd

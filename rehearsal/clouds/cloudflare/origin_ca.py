@@ -6,7 +6,7 @@ the CSR's subject and uses only the key and the requested hostnames. It supports
 """
 
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
@@ -46,7 +46,7 @@ def declare(app: RestApi) -> None:
             raise Refusal(400, "1010", message)
         start = datetime.fromtimestamp(call.now, UTC).replace(microsecond=0)
         end = start + timedelta(days=days)
-        signed = _sign(call.state, request, hostnames, (start, end))
+        signed = issue(call.state, request.public_key(), hostnames, (start, end))
         record = {
             "id": str(signed.serial_number),
             "certificate": signed.public_bytes(Encoding.PEM).decode(),
@@ -70,12 +70,10 @@ def _is_in(hostname: str, *zones: str) -> bool:
     return any(f".{hostname.lower().removeprefix('*.')}".endswith(f".{zone}") for zone in zones)
 
 
-def _sign(
-    state: State,
-    request: x509.CertificateSigningRequest,
-    hostnames: list[str],
-    lifetime: tuple[datetime, datetime],
+def issue(
+    state: State, public_key: Any, hostnames: list[str], lifetime: tuple[datetime, datetime]
 ) -> x509.Certificate:
+    """Sign a certificate that the fake proxy accepts in `strict` mode."""
     stored = state["authorities"]
     if not stored:
         certificate, private = self_signed("Origin CA (rehearsal)", ca=True)
@@ -84,7 +82,7 @@ def _sign(
     common_name = x509.NameAttribute(NameOID.COMMON_NAME, "CloudFlare Origin Certificate")
     return sign(
         load_pem_private_key(pair["key"].encode(), None),
-        request.public_key(),
+        public_key,
         subject=x509.Name([common_name]),
         lifetime=lifetime,
         uses=("digital_signature", "key_encipherment", "client_auth", "server_auth"),
