@@ -33,6 +33,7 @@ class LocalRedis:
         command = dying_with_parent(["redis-server", *options])
         self._process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL)
         while self.execute("PING") != "PONG":
+            assert self._process.poll() is None, "Redis has exited; its port may have been taken"
             time.sleep(0.05)
         return self
 
