@@ -8,6 +8,7 @@ and only that cluster may run workers. So a killed move can be rerun in either d
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -128,11 +129,12 @@ def _still_served(settings: Settings) -> str:
         return ""
     check = replace(checks[0], is_required=True)  # It then bypasses caches, and is not redirected.
 
+    recent = deque([True], maxlen=3)  # A cluster that serves may still fail for a moment.
+
     def served() -> list[str]:
-        results = urls.check([check] * 3)  # A cluster that serves may still fail one request.
-        return [
-            check.url for result in results if 200 <= result.status < 300 and not result.blocked
-        ]
+        results = urls.check([check] * 3)
+        recent.append(any(200 <= result.status < 300 and not result.blocked for result in results))
+        return [check.url] if any(recent) else []
 
     with phase("checking that the site has stopped"):
         return check.url if wait_until(served, STILL_SERVED_SECONDS) else ""
