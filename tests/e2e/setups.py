@@ -20,8 +20,6 @@ def set_constant(operator: Operator, path: str, value: object) -> None:
     """Change a constant in the operator's copy of the program, as `monkeypatch.setattr` would."""
     module, _, name = path.rpartition(".")
     file = operator.checkout / f"{module.replace('.', '/')}.py"
-    if not file.exists():  # The previous version may have this module in another package.
-        (file,) = (operator.checkout / "honeydue").rglob(file.name)
     text, count = re.subn(rf"(?m)^({name}: Final = ).*", rf"\g<1>{value!r}", file.read_text())
     assert count == 1, f"there is no constant {path}"
     file.write_text(text)

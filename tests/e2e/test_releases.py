@@ -59,35 +59,24 @@ def test_the_official_provider_is_used(operator: Operator) -> None:
 
 
 def test_an_upgrade_of_this_repository_replaces_nothing(operator: Operator) -> None:
-    """Follow the "You:" steps of CHANGELOG.md, after a first attempt that fails."""
+    """Follow the "You:" steps of CHANGELOG.md. Later steps roll back to the old revision."""
 
     def production() -> object:
         records = operator.fake_state("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        return operator.servers(), records, keys, migrations(operator)
+        return operator.servers(), records, keys, migrations(operator), templates(operator)
+
+    def pods() -> set[str]:
+        services = tuple(templates(operator))
+        return {name for name in objects(operator, "pods") if name.startswith(services)}
 
     if not versions.has_the_previous_version():
         pytest.skip("this clone is shallow; run `git fetch --unshallow`")
-    before, pods = production(), templates(operator)
-    old_variables, old_ports = variables(operator), egress_ports(operator)
-    previous = versions.pull(operator)
+    before, old_pods = production(), pods()
+    versions.pull(operator)
     shorten_waits(operator)
-    paste(operator, "pulumi config .*", output_of(operator, *DEPLOY, "--settings-only", code=1))
-
-    good = operator.settings()["honeydue:release"]
-    set_commit(operator, "worker", "crashes")
-    assert "put back on the earlier pods" in output_of(
-        operator, *UP, code=1, HONEYDUE_NO_BACKUP="1"
-    )
-    assert (templates(operator), available(operator, "worker")) == (pods, 1)
-    assert versions.PREVIOUS_VERSION in output_of(operator, *ROLLBACK, code=1)
-    output_of(previous, *ROLLBACK, "1", "--no-verify")
-    discard_commits_after(operator, good)
-
     output_of(operator, *DEPLOY, "--settings-only")
-    assert production() == before
-    assert old_variables <= variables(operator)
-    assert {port for _, port in old_ports - egress_ports(operator)} == {2197}
+    assert (production(), pods()) == (before, old_pods)
 
 
 def test_an_interrupted_deploy_of_new_code_prints_how_to_undo_it(operator: Operator) -> None:
@@ -236,31 +225,6 @@ def test_manual_changes_are_previewed_and_repaired(operator: Operator, user: Use
     assert templates(operator) == pods
     assert "default-deny" in objects(operator, "networkpolicies")
     user.soon(lambda: (available(operator, "api"), available(operator, "admin")) == (2, 1))
-
-
-def variables(operator: Operator) -> set[tuple[str, str, str]]:
-    """Return the service, the name and the value of each variable. Secrets stay encoded."""
-    sources = objects(operator, "configmaps,secrets")
-    found = set()
-    for service, template in templates(operator).items():
-        container = template["spec"]["containers"][0]
-        values: dict[str, str] = {}
-        for source in container.get("envFrom", []):
-            (reference,) = source.values()
-            values |= sources[reference["name"]].get("data", {})
-        values |= {entry["name"]: entry.get("value", "") for entry in container.get("env", [])}
-        found |= {(service, name, value) for name, value in values.items()}
-    return found
-
-
-def egress_ports(operator: Operator) -> set[tuple[str, int]]:
-    """Return the pods of each network policy, with each port that they may connect to."""
-    return {
-        (str(policy["spec"]["podSelector"]), port["port"])
-        for policy in objects(operator, "networkpolicies").values()
-        for rule in policy["spec"].get("egress", [])
-        for port in rule.get("ports", [])
-    }
 
 
 def discard_commits_after(operator: Operator, commit: str) -> None:

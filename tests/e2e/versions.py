@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
-from dataclasses import replace
 from typing import Final
 
 from rehearsal.home import REPOSITORY
 from tests.support.operator import STACK_FILE, Operator
 
-PREVIOUS_VERSION: Final = "7deb1aa6"
+PREVIOUS_VERSION: Final = "4e62a257"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
@@ -27,10 +25,7 @@ def check_out_the_previous_version(operator: Operator) -> None:
     subprocess.run(["tar", "-x"], cwd=operator.checkout, input=archive, check=True)
 
 
-def pull(operator: Operator) -> Operator:
-    """Update the program, but not the stack file. Return a second checkout of the old version."""
-    previous = replace(operator, checkout=operator.checkout.with_name("previous"))
-    shutil.copytree(operator.checkout, previous.checkout, symlinks=True)
+def pull(operator: Operator) -> None:
+    """Update the program, but not the stack file."""
     subprocess.run(["rm", "-r", *PROGRAM], cwd=operator.checkout, check=True)
     subprocess.run(["cp", "-r", *PROGRAM, operator.checkout], cwd=REPOSITORY, check=True)
-    return previous

@@ -91,7 +91,7 @@ def _variables(settings: Settings) -> Iterator[Error]:
 
 
 def _public_variables(settings: Settings) -> Iterator[Error]:
-    """Version 3.6 passed these to every build, and Next.js would silently leave them undefined."""
+    """Next.js silently leaves such a variable undefined unless its build gets it."""
     arguments = {name for build in settings.builds.values() for name in build.args}
     for name in settings.environment.keys() - arguments:
         if settings.app and name.startswith("NEXT_PUBLIC_"):
