@@ -38,7 +38,9 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
     for place, value in leaves(given):
         if place[0] not in ("environment", "secrets") or not isinstance(value, str):
             continue
-        if validators.is_placeholder(value.replace(zone, "zone")):  # The zone may be example.com.
+        text = value.replace(zone, "zone")  # The zone may be example.com.
+        # A variable may be `todo`, but no secret is.
+        if validators.is_placeholder(text.upper() if place[0] == "secrets" else text):
             yield Error(place, validators.PLACEHOLDER)
         elif place == ("secrets", "APNS_AUTH_KEY"):
             try:

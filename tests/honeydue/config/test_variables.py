@@ -13,6 +13,7 @@ from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
+from honeydue.errors import OpsError
 from tests.support.sample import (
     GONE,
     Change,
@@ -118,3 +119,44 @@ def test_a_date_that_pulumi_would_change_is_refused() -> None:
 def test_other_numbers_need_no_quotes(tmp_path: Path) -> None:
     assert validate(tmp_path, "environment.OFFSET", "-10").environment["OFFSET"] == "-10"
     assert validate(tmp_path, "services.api.stopSeconds", "1_000")
+
+
+def test_a_number_in_a_merged_map_needs_quotes_too(tmp_path: Path) -> None:
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text("config: { honeydue:environment: { <<: { UMASK: 010 } } }")
+    with pytest.raises(SettingsError, match=r"(?s)environment\.UMASK\n.*in quotes"):
+        stack_file.validate("prod", changed(env("UMASK", 8)), file)
+
+
+def test_a_date_that_does_not_exist_needs_quotes(tmp_path: Path) -> None:
+    file, given = tmp_path / "Pulumi.prod.yaml", changed(env("UNTIL", "2027-02-30"))
+    file.write_text("config:\n  honeydue:environment: { UNTIL: 2027-02-30 }")
+    assert stack_file.written(file) == {}, "a rollback reads this, and must not fail"
+    with pytest.raises(OpsError, match=r"(?s)honeydue:environment\.UNTIL.*in quotes"):
+        stack_file.validate("prod", given, file)
+    file.write_text(file.read_text().replace("2027-02-30", '"2027-02-30"'))
+    assert stack_file.validate("prod", given, file).environment["UNTIL"] == "2027-02-30"
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("secrets.SMS_KEY", "TODO"),
+        ("secrets.SMS_KEY", "tbd"),
+        ("environment.EMAIL_HOST", "smtp.your-provider.com"),
+        ("environment.BASE_URL", "https://your-domain.com"),
+    ],
+)
+def test_a_placeholder_is_refused_unless_the_release_is_a_stored_one(path: str, text: str) -> None:
+    (problem,) = problems(config(path, text))
+    assert (problem.setting, problem.cause) == (f"honeydue:{path}", "is still a placeholder")
+    assert ("--type string" in problem.fix) != ("--secret" in problem.fix), "both keep the text"
+    assert settings(config(path, text))
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["todo", "todo-uploads", "mail.your-server.de", "fsn1.your-objectstorage.com", "/do/your-list"],
+)
+def test_a_real_value_may_resemble_a_placeholder(text: str) -> None:
+    assert not problems(env("SOMETHING", text))
