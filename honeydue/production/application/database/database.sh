@@ -215,10 +215,10 @@ restore_as() {
     ALTER DATABASE $1 RENAME TO :\"into\";"
 }
 
-# Print the ID of each table's file, which a rewrite changes, and the table's name.
+# Print each table's ID, that of its file, which a rewrite changes, its persistence and its name.
 table_files() {
-  query --command="SELECT relfilenode, to_json(oid::regclass::text) FROM pg_class
-    WHERE relkind = 'r' AND relpersistence = 'p' AND relnamespace <> 'pg_catalog'::regnamespace"
+  query --command="SELECT oid, relfilenode, relpersistence, to_json(oid::regclass::text) FROM pg_class
+    WHERE relkind = 'r' AND relnamespace <> 'pg_catalog'::regnamespace"
 }
 
 # Run pg_dump, and watch its locks. The dump is uncompressed, so that restic can deduplicate it.
@@ -269,9 +269,10 @@ case $1 in
     for attempt in 1 2 3; do
       table_files > files
       dump_once
-      rewritten=$(table_files | awk -F '|' '{ name = substr($0, length($1) + 2) }
-        NR == FNR { file[name] = $1; next }
-        name in file && file[name] != $1 { printf " %s", name }' files -)
+      # A migration may also rename the table, or replace it with another of the same name.
+      rewritten=$(table_files | awk -F '|' '{ name = substr($0, index($0, "\"")) }
+        NR == FNR { if ($3 == "p") file[$1] = file[name] = $2; next }
+        ($1 in file && file[$1] != $2) || (name in file && file[name] != $2) { printf " %s", name }' files -)
       [ "$rewritten" ] || exit 0
       echo "dump $attempt of 3 is discarded, because of a rewrite of$rewritten"
     done
