@@ -12,6 +12,7 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.config import changes
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report
 from honeydue.release.history.history import History
@@ -68,8 +69,7 @@ def end_switch(
         for name in renaming_pods(cluster):  # It may be waiting for a lost server.
             cluster.delete(Pod, name)
         wait_for_earlier_rename(cluster, report)
-        if switch.progress < Progress.READY_TO_START:
-            downtime.stop_services(cluster, report)
+        downtime.stop_services(cluster, report)
         if not keep_redis:
             _try_to_empty_redis(stack, cluster, report)
         switch_marker.delete(cluster)
@@ -96,14 +96,20 @@ def _try_to_empty_redis(stack: Stack, cluster: Cluster, report: Report) -> None:
 
 def _next_steps(switch: Switch, history: History, revision: Revision) -> Iterator[Step]:
     yield Step("first set any new address or password of the database in the stack file")
+    if switch.kept_as:
+        yield Step(f"if the switch has renamed the old database, it is now {switch.kept_as}")
     deployed = history.kept[-1]
+    new, old = history.releases_of([deployed, revision])
+    paths = changes.difference(new.settings, old.settings)
+    if names := [changes.short_name(path) for path in paths if not changes.is_commit(path)]:
+        yield Step(f"check these, which have changed since {revision}: {', '.join(names)}")
     running = deployed.images | deployed.commits
     for name, code in (revision.images | revision.commits).items():
         if code not in (revision.commit, running.get(name)):
             yield Step(f"in the stack file, also return {name} to {code}")
     deploy = suggest.ops("deploy", revision.commit, allow_danger=True, no_rollback=True)
     yield Step(f"then deploy {revision}, or a later commit that suits the data", deploy)
-    if revision.release == deployed.release and not history.unfinished:
+    if revision.images == deployed.images and not history.unfinished:
         purpose = "only if that deploy has nothing to change, and so starts nothing"
         yield Step(purpose, suggest.ops("repair"))
     if switch.restored and switch.progress < Progress.DATA_REPLACED:

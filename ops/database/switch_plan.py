@@ -102,7 +102,11 @@ def _plan_at_the_vendor(
 def require_unchanged_data(server: Server, switch: Switch) -> None:
     """Raise OpsError if this switch has replaced the data, so that it cannot be given up."""
     if switch.restored and not switch.has_replaced_data:
-        switch = _with_any_rename(switch, server, server.catalog(switch.restored))
+        catalog = server.catalog(switch.restored)
+        switch = _with_any_rename(switch, server, catalog)
+        if {switch.kept_as, server.live} <= catalog.oids.keys() and not switch.has_replaced_data:
+            what = f"the deployed release's data is in {switch.kept_as}, and not in {server.title}"
+            raise OpsError(what, f"rename or drop {server.title}, then rerun the command")
     if switch.has_replaced_data:
         what = "the data has already been replaced, so the deployed release must not start on it"
         raise OpsError(what, switch.advice.render())
@@ -167,6 +171,9 @@ def describe(cluster: Cluster, plan: SwitchPlan) -> Iterator[Line]:
 
     if plan.waits_for_the_vendor:
         yield "data", f"you will then restore {live} at your vendor, and rerun this command"
+        if plan.rollback.history.revisions[-1].ends_a_switch:
+            backup = suggest.ops("database backup")
+            yield "", f"the last switch has finished. If it was interrupted, run only: {backup}"
     elif not switch.restored:
         yield "data", f"{live} must have been restored at your vendor"
     elif switch.progress >= Progress.DATA_REPLACED:
