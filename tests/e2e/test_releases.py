@@ -153,7 +153,7 @@ def test_neither_a_replacement_nor_a_rename_deletes_anything(operator: Operator)
 
     (urn,) = re.findall(r"urn:\S+::workloads-api\b(?!-)", operator.must("pulumi", "stack", "-u"))
     operator.must("pulumi", "state", "taint", "--yes", urn)
-    paste(operator, "pulumi state untaint .*", output_of(operator, *ROLLBACK, code=1))
+    paste(operator, "pulumi state untaint .*", output_of(operator, *ROLLBACK, "1", code=1))
 
     program = operator.checkout / "__main__.py"
     original = program.read_text()
