@@ -169,7 +169,7 @@ class Cluster(Kubernetes):
             members = pool.submit(self._members)
             described = map(_describe, listed, pool.map(self._readiness, listed))
             nodes = {node.name: node for node in described}
-        for name in members.result().keys() - nodes.keys():
+        for name in set(members.result() or ()) - nodes.keys():
             why = "it is an etcd member without a Node object"
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes
@@ -254,7 +254,7 @@ class Cluster(Kubernetes):
 
         def blockers() -> list[str]:
             why = quorum_problem(self.nodes(), name, leaves=leaves)
-            if not why and not self._etcd_info().status:  # A member may have no Node.
+            if not why and self._members() is None:  # A member may have no Node.
                 why = "etcd's member list could not be read"
             return [why] if why else []
 
@@ -366,19 +366,26 @@ class Cluster(Kubernetes):
         if self.current_manager == name:
             self._failover.prefer_another()
         node = path(core_v1.Node, name)
-        if self.try_request("GET", node).status == 404 and name in (members := self._members()):
-            self.try_request("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
+        has_no_node = self.try_request("GET", node).status == 404
+        if has_no_node and (member := (self._members() or {}).get(name)):
+            self.try_request("POST", path(core_v1.Node), _node_of(name, member).to_dict())
         self.try_request("DELETE", node)
         response = self.try_request("GET", node)
         if response.status != 404:
             return ["its Node still exists" if response.status else response.text]
-        if not self._etcd_info().status:
+        if (members := self._members()) is None:
             return ["etcd's member list could not be read"]
-        return ["it is still a member of etcd"] if name in self._members() else []
+        return ["it is still a member of etcd"] if name in members else []
 
-    def _members(self) -> dict[str, Any]:
-        """Return etcd's members by node name. K3s names a member <node>-<8 hex digits>."""
-        response = self._etcd_info()
+    def _members(self) -> dict[str, Any] | None:
+        """Return etcd's members by node name, or None after a timeout or a 5xx on all managers.
+
+        K3s names a member <node>-<8 hex digits>. Its endpoint needs a password, not a certificate.
+        """
+        password = self.config["users"][0]["user"].get("password", "")
+        response = self.try_request("GET", "/db/info", auth=("server", password))
+        if not response.status:
+            return None
         if not response.ok:
             return {}
         members = response.json["members"]
@@ -388,11 +395,6 @@ class Cluster(Kubernetes):
             if _matching_or_empty(r"[a-z0-9.-]+", member.get("name", ""))
         ]
         return {member["name"].rpartition("-")[0]: member for member in named}
-
-    def _etcd_info(self) -> Response:
-        """Query K3s's etcd endpoint, which requires a password instead of a client certificate."""
-        password = self.config["users"][0]["user"].get("password", "")
-        return self.try_request("GET", "/db/info", auth=("server", password))
 
     def _pods(self, node: str, labels: LabelSelector | None = None) -> list[Pod]:
         return self.all(Pod, ALL_NAMESPACES, labels=labels, fields={"spec.nodeName": node})

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+from itertools import count
+
+import httpx2
 import pytest
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
@@ -103,3 +107,44 @@ def test_no_manager_is_taken_down_while_etcds_members_are_unknown(cluster: FakeA
     cluster.later[3] = lambda: cluster.skip(3600)
     with pytest.raises(NodeError):
         cluster.require_quorum_without("honeydue-1", leaves=True)
+
+
+class StuckMember(FakeApi):
+    """honeydue-4 never leaves etcd. Its member list responds with `status`, or times out if 0."""
+
+    status = 0
+    readable: Container[int] = ()
+    """The numbers of the requests for that list which succeed."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._numbers = count()
+
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
+        self.members["honeydue-4"] = "honeydue-4-0a1b2c3d"
+        if request.url.path != "/db/info" or next(self._numbers) in self.readable:
+            return super()._respond(request)
+        if not self.status:
+            raise httpx2.ReadTimeout("")
+        return httpx2.Response(self.status)
+
+
+@pytest.mark.parametrize("status", [0, 500, 503])
+@pytest.mark.parametrize("readable", [range(0), range(1), range(2), range(3)], ids=str)
+def test_a_member_is_not_taken_for_removed_when_its_list_becomes_unreadable(
+    monkeypatch: pytest.MonkeyPatch, status: int, readable: range
+) -> None:
+    cluster = StuckMember()
+    cluster.own_the_clock(monkeypatch)
+    cluster.status, cluster.readable = status, readable
+    cluster.later[6] = lambda: cluster.skip(3600)
+    with pytest.raises(NodeError, match="member list could not be read"):
+        cluster.remove("honeydue-4")
+
+
+@pytest.mark.parametrize("status", [401, 403, 404])
+def test_without_access_to_the_member_list_a_node_is_removed_with_its_object(status: int) -> None:
+    cluster = StuckMember()
+    cluster.status = status
+    cluster.remove("honeydue-2")
+    assert "honeydue-2" not in cluster.nodes()
