@@ -100,15 +100,21 @@ def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
 
 
 def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
-    """Warn once of each Deployment with a container that ran for a while, and then crashed."""
+    """Warn once of each Deployment with a container that ran for a while, and then crashed.
+
+    Also warn of a Traefik that keeps crashing, which the other nodes hide from the URL checks.
+    """
     problems = {}
     for pod in pods:
+        name = service_of(pod)
+        fix = f"to see its last log lines: {suggest.ops(f'logs {name} --previous')}"
+        if name == TRAEFIK and keeps_restarting(pod, now):
+            cause = f"on {pod['spec']['nodeName']}, {describe_restarts(pod)}"
+            problems[name] = Problem(name, "keeps restarting", cause, fix)
         owners = [owner["kind"] for owner in pod["metadata"].get("ownerReferences") or ()]
         exits = map(_last_exit, _containers(pod) if "ReplicaSet" in owners else ())
         for last in (last for last in exits if _is_a_recent_crash(last, now)):
-            name = service_of(pod)
             cause = f"it exited with code {last['exitCode']}. Exits of this pod: {exit_count(pod)}"
-            fix = f"to see its last log lines: {suggest.ops(f'logs {name} --previous')}"
             problems[name] = Problem(name, "a pod crashed in the last day", cause, fix)
     return list(problems.values())
 
