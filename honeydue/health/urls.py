@@ -18,7 +18,10 @@ OWN_REQUEST: Final = "application/json; honeydue-check="
 
 A stranger who copies it hides only their own requests.
 """
-_ALLOW: Final = "allow the address: docs/advanced/cloudflare.md#bot-fight-mode"
+_UNBLOCK: Final = (
+    "turn off Bot Fight Mode, or the rule that has blocked it, which may block your apps too: "
+    "docs/advanced/cloudflare.md#bot-fight-mode"
+)
 _STATUSES: Final[Mapping[int, str]] = {
     404: "no Ingress matches this host, or the path has changed",
     502: "Traefik received no response from the pod",
@@ -100,7 +103,7 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
     """Judge one response. Deploys, `ops status` and the heartbeat all use this."""
     first, last = response.first, response.last
     if blocked := blocked_by_cloudflare(last, response.headers, response.body):
-        return Verdict(unchecked=blocked, fix=_ALLOW)
+        return Verdict(unchecked=blocked, fix=_UNBLOCK)
     is_redirect = 300 <= first < 400
     rejects_login = check.logs_in and (first in (401, 403) or is_redirect)  # to a login page
     if check.is_required:
