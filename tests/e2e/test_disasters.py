@@ -214,7 +214,7 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
         user.soon(lambda: user.statuses(30, path="/api/tasks/") == {500})
         status = output_of(operator, *OPS, "status", code=1)
         commands = re.findall(r"PULUMI_STACK=rehearsal ops (\w+)", status)
-        assert commands[0] == "rebuild"
+        assert commands[-1] == "rebuild"
         assert "rollback" in commands, "the dead node must not hide the release's fix"
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
         output_of(operator, *OPS, "rollback", "--yes")
