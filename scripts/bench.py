@@ -65,7 +65,7 @@ PHASES: Final = {
     "backup": "  api: ",
     "canary": "the canary was promoted",
     "rollout": "  smoke test",
-    "observation": " runs revision ",
+    "remaining observation": " runs revision ",
 }
 """The phases of a deploy, each with a part of the line of output that ends it."""
 PAGE: Final = """\
@@ -86,6 +86,9 @@ the time of your own build.
 | phase | wall time |
 |---|---|
 {phases}
+
+The worker is replaced during the rollout of api, and its 60 s begin then. The last phase is the part
+of that time which remains after the rollout.
 
 ## Compared with the manual steps
 
