@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import sys
+from fnmatch import fnmatch
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,33 @@ def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: P
     )
     assert saw.read_text().count("GITHUB_EVENT_NAME=pull_request") == 1
     assert "geheim" not in saw.read_text()
+
+
+@pytest.mark.parametrize(
+    ("changed", "is_checked"),
+    [
+        (["Pulumi.prod.yaml", "Pulumi.staging.yaml"], False),
+        (["Pulumi.prod.yaml", "ops/cli.py"], True),
+        (["Pulumi.yaml"], True),
+        (["tests/support/stacks/Pulumi.prod.yaml"], True),
+    ],
+)
+def test_a_push_to_main_is_checked_unless_it_changes_only_stack_files(
+    changed: list[str], is_checked: bool
+) -> None:
+    """act does not evaluate these filters."""
+    push = yaml.safe_load((REPOSITORY / ".gitea/workflows/check.yaml").read_text())[True]["push"]
+    assert push["branches"] == ["main"]
+    (ignored,) = push["paths-ignore"]
+    assert any(not fnmatch(file, ignored) for file in changed) == is_checked
+
+
+def test_a_deploy_never_waits_for_the_check() -> None:
+    check = yaml.safe_load((REPOSITORY / ".gitea/workflows/check.yaml").read_text())
+    deploy = yaml.safe_load((REPOSITORY / ".gitea/workflows/deploy.yaml").read_text())
+    assert check["jobs"]["test"]["runs-on"] != deploy["jobs"]["deploy"]["runs-on"]
+    assert "concurrency" not in check | check["jobs"]["test"]
+    assert "workflow_run" not in deploy[True]
 
 
 def test_production_secrets_reach_only_this_repositorys_runner() -> None:

@@ -1,6 +1,11 @@
-# Runs .ci/run on each pull request. The code is unreviewed, so the job gets no secrets.
+# Runs .ci/run on each pull request and each push to main. The code may be unreviewed, so the job
+# gets no secrets. It shares no runner and no concurrency group with a deploy, which never waits.
 name: check
-on: pull_request
+on:
+  pull_request:
+  push:
+    branches: [main]
+    paths-ignore: ["Pulumi.*.yaml"] # Every deploy ends with such a push.
 
 jobs:
   test:
