@@ -8,7 +8,7 @@ from typing import Final
 from rehearsal.home import REPOSITORY
 from tests.support.operator import STACK_FILE, Operator
 
-PREVIOUS_VERSION: Final = "4e62a257"
+PREVIOUS_VERSION: Final = "39c4409a"
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 
