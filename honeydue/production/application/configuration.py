@@ -46,11 +46,7 @@ class Configuration(pulumi.ComponentResource):
         self._name = name
         self._args = args
         settings = args.settings
-        in_namespace = pulumi.ResourceOptions(
-            parent=self,
-            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
-            deleted_with=args.namespace.resource,
-        )
+        in_namespace = args.namespace.inside(self)
         # Old ReplicaSets still reference these objects, and `kubectl rollout undo` needs them.
         self._retained = in_namespace.merge(pulumi.ResourceOptions(retain_on_delete=True))
         # The HMAC key for Secret names is encrypted in the state. Losing it causes one rollout.

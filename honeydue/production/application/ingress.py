@@ -70,11 +70,7 @@ class Ingress(pulumi.ComponentResource):
         self, name: str, args: IngressArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Ingress", name, None, opts)
-        child = pulumi.ResourceOptions(
-            parent=self,
-            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
-            deleted_with=args.namespace.resource,
-        )
+        child = args.namespace.inside(self)
         prerequisites = [*args.after, *(args.services[route.service_name] for route in args.routes)]
         tls = args.origin is not None
         if args.origin is not None:

@@ -22,11 +22,7 @@ class Policies(pulumi.ComponentResource):
         self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
     ) -> None:
         super().__init__("honeydue:kubernetes:Policies", name, None, opts)
-        child = pulumi.ResourceOptions(
-            parent=self,
-            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
-            deleted_with=namespace.resource,
-        )
+        child = namespace.inside(self)
         for title, (workload, rule) in network_policies(settings).items():
             meta = metadata(title, namespace.namespace, workload)
             networking.NetworkPolicy(f"{name}-{title}", metadata=meta, spec=rule, opts=child)

@@ -58,12 +58,7 @@ class Database(pulumi.ComponentResource):
         self.register_outputs({})
         if not credentials:
             return
-        child = pulumi.ResourceOptions(
-            parent=self,
-            depends_on=opts.depends_on,
-            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
-            deleted_with=namespace.resource,
-        )
+        child = namespace.inside(self).merge(pulumi.ResourceOptions(depends_on=opts.depends_on))
 
         def metadata(name: str) -> ObjectMetaArgsDict:
             return manifests.metadata(name, namespace.namespace, DATABASE)

@@ -60,11 +60,7 @@ class Redis(pulumi.ComponentResource):
             special=False,  # it is written unquoted into a URL and redis.conf
             opts=pulumi.ResourceOptions(parent=self),
         ).result
-        child = pulumi.ResourceOptions(
-            parent=self,
-            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
-            deleted_with=namespace.resource,
-        )
+        child = namespace.inside(self)
         conf = redis_files(args.settings, monitored=args.monitored)
         config = core.ConfigMap(
             f"{name}-config",
