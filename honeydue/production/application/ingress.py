@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final
 
 import pulumi
 import pulumi_command as command
@@ -16,21 +16,12 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import Route
 from honeydue.config.timeouts import EDGE_SECONDS, TRAEFIK_SECONDS
 from honeydue.production.application.traefik_middlewares import ANNOTATION
+from honeydue.production.cloudflare.zone import OriginPair
 from honeydue.production.kubernetes.manifests import encoded, metadata
 from honeydue.production.kubernetes.namespace import Namespace
 from honeydue.production.stages import Stage, Stages
 
 TLS_SECRET: Final = "honeydue-origin-tls"
-
-
-class OriginCertificate(Protocol):
-    """The PEM-encoded origin certificate that the nodes present to Cloudflare, and its key."""
-
-    @property
-    def certificate(self) -> pulumi.Output[str]: ...
-
-    @property
-    def private_key(self) -> pulumi.Output[str]: ...
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -47,7 +38,7 @@ class IngressArgs:
     routes: Mapping[Route, tuple[str, ...]]
     services: Mapping[str, pulumi.Input[pulumi.Resource]]
     stages: Stages
-    origin: OriginCertificate | None
+    origin: OriginPair | None
     after: Sequence[pulumi.Input[pulumi.Resource]]
 
 
@@ -109,7 +100,7 @@ class Ingress(pulumi.ComponentResource):
 
     @staticmethod
     def _certificate(
-        name: str, namespace: Namespace, origin: OriginCertificate, opts: pulumi.ResourceOptions
+        name: str, namespace: Namespace, origin: OriginPair, opts: pulumi.ResourceOptions
     ) -> core.Secret:
         return core.Secret(
             name,
