@@ -85,24 +85,6 @@ def copies_service() -> core.ServiceSpecArgsDict:
     return {**peers_service(), "selector": _COPY}
 
 
-def redis_deployment(
-    settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
-) -> apps.DeploymentSpecArgsDict:
-    """Return the spec of a single-replica Redis Deployment that can run on any node.
-
-    It is not a StatefulSet, whose pod on a lost node would have to be deleted manually. It has no
-    persistent volume, because K3s's local volumes are bound to one node.
-    """
-    return _deployment(settings, config, secret, is_standby=False)
-
-
-def standby_deployment(
-    settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
-) -> apps.DeploymentSpecArgsDict:
-    """Return the spec of the standby, which keeps a copy of the data on another node."""
-    return _deployment(settings, config, secret, is_standby=True)
-
-
 def _placement(*, is_standby: bool) -> core.PodSpecArgsDict:
     """Keep Redis and its standby on different nodes.
 
@@ -135,13 +117,18 @@ def _placement(*, is_standby: bool) -> core.PodSpecArgsDict:
     return pod
 
 
-def _deployment(
+def redis_deployment(
     settings: RedisSettings,
+    *,
     config: pulumi.Input[str],
     secret: pulumi.Input[str],
-    *,
-    is_standby: bool,
+    is_standby: bool = False,
 ) -> apps.DeploymentSpecArgsDict:
+    """Return the spec of Redis's Deployment, or of the standby that keeps a copy on another node.
+
+    It is not a StatefulSet, whose pod on a lost node would have to be deleted manually. It has no
+    persistent volume, because K3s's local volumes are bound to one node.
+    """
     name = services.REDIS_STANDBY if is_standby else REDIS.name
     start, ready = ("standby", "synced") if is_standby else ("start", "ready")
     script = ["sh", f"/etc/redis/{SCRIPT.name}"]

@@ -24,7 +24,6 @@ from honeydue.production.application.redis.manifests import (
     redis_deployment,
     redis_files,
     redis_service,
-    standby_deployment,
 )
 from honeydue.production.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.production.kubernetes.namespace import Namespace
@@ -117,7 +116,9 @@ class Redis(pulumi.ComponentResource):
         )
         if args.has_standby:  # No update waits for it, because a lost node can leave it pending.
             meta = metadata(REDIS_STANDBY, namespace.namespace, REDIS_STANDBY)
-            spec = standby_deployment(args.settings, config=name_of(config), secret=name_of(secret))
+            spec = redis_deployment(
+                args.settings, config=name_of(config), secret=name_of(secret), is_standby=True
+            )
             apps.Deployment(
                 f"{name}-standby",
                 metadata={**meta, "annotations": workload_annotations(spec, replicas=1)},
