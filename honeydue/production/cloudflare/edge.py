@@ -11,14 +11,13 @@ from honeydue.config.models.dns import DnsSettings
 from honeydue.production.cloudflare.credentials import refuse_other_credentials
 from honeydue.production.cloudflare.records import Dns, DnsArgs
 from honeydue.production.cloudflare.zone import OriginPair, Zone, ZoneArgs
-from honeydue.production.cloudflare.zone_plan import ZonePlan
 from honeydue.production.hetzner.addresses import NodeAddress
 
 
 @dataclass(frozen=True, kw_only=True)
 class EdgeArgs:
     dns: DnsSettings
-    plan: ZonePlan
+    is_offline: bool
     hosts: Sequence[str]
     stack: str
     shared: bool
@@ -69,14 +68,13 @@ class Edge(pulumi.ComponentResource):
         `after` is a resource that is ready once the nodes can serve traffic. Each record depends on
         `after` directly, because Pulumi ignores indirect dependencies when it orders deletions.
         """
-        dns, plan = self._args.dns, self._args.plan
         hosts = {host: self._args.parked.get(host, host) for host in self._args.hosts}
         ssl = self._zone.set_ssl(after=after)
         Dns(
             self._name,
             DnsArgs(
-                zone_id=dns.zone_id,
-                plan=plan,
+                zone_id=self._args.dns.zone_id,
+                is_offline=self._args.is_offline,
                 hosts=hosts,
                 addresses=addresses,
                 servers=servers,
