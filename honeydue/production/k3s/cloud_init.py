@@ -64,12 +64,8 @@ class NodeBoot:
     ssh_public_key: str
 
 
-class UserDataTooLargeError(ValueError):
-    """The rendered user_data exceeds Hetzner's size limit."""
-
-
 def render(node: NodeBoot) -> str:
-    """Return the node's `#cloud-config` document. Raises UserDataTooLargeError above 32 KiB."""
+    """Return the node's `#cloud-config` document. Raises ValueError above 32 KiB."""
     document = {
         # Ubuntu's default would replace root's key by a note to log in as `ubuntu`.
         "disable_root": False,
@@ -85,7 +81,7 @@ def render(node: NodeBoot) -> str:
     text = "#cloud-config\n" + _yaml(document)
     size = len(text.encode())
     if size > LIMIT:
-        raise UserDataTooLargeError(
+        raise ValueError(
             f"{node.name}'s user_data has {size} bytes, but the limit is {LIMIT}: shorten what "
             "honeydue/production/k3s/cloud_init.py writes, or fetch the longest file at boot"
         )
