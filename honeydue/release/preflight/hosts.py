@@ -8,7 +8,7 @@ from contextlib import suppress
 import pulumi
 
 from honeydue import suggest
-from honeydue.clients.cloudflare import CONSOLE, Cloudflare
+from honeydue.clients.cloudflare import CONSOLE, zone_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
@@ -29,8 +29,7 @@ def check_new_hosts(plan: Plan, previous: State, hosts: Collection[str]) -> None
     if not hosts:
         return
     settings = plan.settings
-    token = settings.cloudflare_token.get_secret_value()
-    records = Cloudflare(token, settings.dns.zone_id).records()
+    records = zone_of(settings).records()
     own = Owner(settings.cluster.name, settings.stack)
     refuse_shared_hosts(records, hosts, own, is_new_stack=not previous.outputs)
     if plan.is_urgent:  # A repair and a rebuild adopt the leftovers.
@@ -50,8 +49,7 @@ def warn_of_a_wrong_mode(settings: Settings) -> None:
     dns = settings.dns
     if dns.manage_zone:
         return
-    token = settings.cloudflare_token.get_secret_value()
     with suppress(OpsError):
-        mode = Cloudflare(token, dns.zone_id, optional=True).setting("ssl")
+        mode = zone_of(settings, optional=True).setting("ssl")
         if problem := wrong_mode(dns.ssl, mode):
             pulumi.log.warn(f"{problem}\n  fix: {adopting_the_mode(mode)}")
