@@ -25,7 +25,7 @@ REQUESTS: Final[dict[str, Callable[[], object]]] = {
     "the cluster": lambda: FakeCluster(listed={}).text("/api/v1/nodes"),
     "Hetzner": lambda: Hetzner("token", optional=True).servers(),
     "Cloudflare": lambda: Cloudflare("token", optional=True).zones(),
-    "the registry": lambda: Credentials("registry.test", "anna", "token").succeeds("GET", "/v2/"),
+    "the registry": lambda: Credentials("registry.test", "anna", "token").request("GET", "/v2/"),
     "the public URLs": lambda: urls.check([UrlCheck("api", NOBODY)]),
     "the list of K3s releases": lambda: k3s.published("v1.36.6+k3s1"),
     "git": lambda: processes.run("git", "--version"),
