@@ -24,7 +24,7 @@ from honeydue.errors import OpsError
 from honeydue.release.history.origin import runs_in_ci
 from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.dangers import Danger
-from ops.cluster.lock import acquire_lock, acquire_lock_if_possible, break_locks
+from ops.cluster.lock import acquire_lock, acquire_lock_if_possible, break_cluster_lock
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -42,7 +42,9 @@ class Outcome(IntEnum):
 
 def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError if another `ops` command is running. `break_lock` removes its locks."""
-    break_locks(stack, force=break_lock)
+    break_cluster_lock(stack, force=break_lock)
+    if break_lock:  # Even after a command's death, a plain `pulumi up` may hold Pulumi's lock.
+        stack.backend.unlock()
 
 
 def require_no_running_update(stack: Stack, *, break_lock: bool) -> None:
