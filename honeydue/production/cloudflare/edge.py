@@ -10,7 +10,7 @@ import pulumi
 from honeydue.config.models.dns import DnsSettings
 from honeydue.production.cloudflare.credentials import refuse_other_credentials
 from honeydue.production.cloudflare.records import Dns, DnsArgs
-from honeydue.production.cloudflare.zone import OriginPair, Zone, ZoneArgs
+from honeydue.production.cloudflare.zone import Zone, ZoneArgs
 from honeydue.production.hetzner.addresses import NodeAddress
 
 
@@ -35,11 +35,6 @@ class Edge(pulumi.ComponentResource):
     Call `route_traffic` later to add the DNS records.
     """
 
-    origin: OriginPair | None
-    """The nodes' origin certificate, or None if Cloudflare connects to them over HTTP."""
-    origin_pull: pulumi.Resource | None
-    """See `Zone.origin_pull`."""
-
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
@@ -50,9 +45,7 @@ class Edge(pulumi.ComponentResource):
         dns = args.dns
         child = pulumi.ResourceOptions(parent=self)
         zone_args = ZoneArgs(dns=dns, hosts=args.hosts, shared=args.shared)
-        self._zone = Zone(name, zone_args, child)
-        self.origin = self._zone.origin
-        self.origin_pull = self._zone.origin_pull
+        self.zone = Zone(name, zone_args, child)
         self.register_outputs({})
 
     def route_traffic(
@@ -69,7 +62,7 @@ class Edge(pulumi.ComponentResource):
         `after` directly, because Pulumi ignores indirect dependencies when it orders deletions.
         """
         hosts = {host: self._args.parked.get(host, host) for host in self._args.hosts}
-        ssl = self._zone.set_ssl(after=after)
+        ssl = self.zone.set_ssl(after=after)
         Dns(
             self._name,
             DnsArgs(
