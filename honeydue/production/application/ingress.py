@@ -125,10 +125,8 @@ def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
     There is no redirect to HTTPS. In `flexible` SSL mode, Cloudflare always connects to the nodes
     over HTTP, so a redirect would loop.
     """
-    annotations = {}
-    if chain:
-        annotations[ANNOTATION] = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
-    return annotations | {
+    return {
+        ANNOTATION: ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain),
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
         # Pulumi would wait for a load balancer address. Traefik never publishes one, because it
         # uses hostNetwork and DNS points directly to the nodes.
