@@ -22,8 +22,8 @@ from typing import Literal
 
 from honeydue.errors import OpsError
 from honeydue.release.history.origin import runs_in_ci
-from honeydue.release.planning.advice import Advice, Step
-from honeydue.release.planning.dangers import Danger
+from honeydue.release.planning.advice import Step
+from honeydue.release.planning.dangers import Danger, choices
 from ops.cluster.lock import acquire_lock, acquire_lock_if_possible, break_locks
 from ops.pulumi.failures import StalePlanError
 from ops.pulumi.stack import Stack
@@ -71,14 +71,11 @@ def require_consent(
         say(f"DANGER: {danger.text}", "red")
     if allowed or not dangers:
         return
-    safer = dict.fromkeys(danger.alternative for danger in dangers if danger.alternative)
     anyway = Step("to proceed anyway", f"{command} --allow-danger")
     if runs_in_ci():
         anyway = Step('to proceed anyway, run the workflow with "Accept the changes" selected')
-    raise OpsError(
-        "the plan was not applied: the changes marked DANGER need your approval",
-        Advice([*safer, *also, anyway], is_decision=True).render(),
-    )
+    what = "the plan was not applied: the changes marked DANGER need your approval"
+    raise OpsError(what, choices(dangers, *also, anyway))
 
 
 def decline(stack: Stack, *, dry_run: bool = False) -> Outcome:

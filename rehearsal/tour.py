@@ -272,12 +272,14 @@ def log(home: Home) -> Path:
 def pulumi(home: Home, *command: str) -> Iterator[Event]:
     """Run Pulumi and yield its engine events, plus {} twice a second while waiting."""
     errors: list[str] = []
+    # The first is for --event-log. Nothing here is real, so a dangerous change is only announced.
+    variables = {"PULUMI_DEBUG_COMMANDS": "true", "HONEYDUE_ALLOW_DANGER": "1"}
     with log(home).open("a+") as text, tempfile.NamedTemporaryFile("r") as events:
         print(f"\n$ pulumi {' '.join(command)}", file=text, flush=True)
         begin = text.tell()
         process = subprocess.Popen(
             ["pulumi", *command, "--non-interactive", f"--event-log={events.name}"],
-            cwd=REPOSITORY, env=os.environ | {"PULUMI_DEBUG_COMMANDS": "true"},  # for --event-log
+            cwd=REPOSITORY, env=os.environ | variables,
             stdin=subprocess.DEVNULL, stdout=text, stderr=text,
         )  # fmt: skip
         try:

@@ -82,6 +82,6 @@ def _respect_lock(cluster: Cluster) -> None:
         return
     what = f"another command is changing this stack: {holder}"
     if not pulumi.runtime.is_dry_run():
-        command = f"{operation.IGNORE_LOCK}=1 {suggest.pulumi('up')}"
+        command = operation.with_variables(suggest.pulumi("up"), operation.IGNORE_LOCK)
         raise OpsError(what, f"wait for it to finish; if it was killed: {command}")
     pulumi.log.warn(what)
