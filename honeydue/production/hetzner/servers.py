@@ -87,7 +87,7 @@ class Servers(pulumi.ComponentResource):
             self.by_name[node.name] = hcloud.Server(
                 node.name,
                 name=node.name,
-                server_type=node.server_type,
+                server_type=cluster.server_type_of(node),
                 image=versions.NODE_IMAGE,
                 location=cluster.location_of(node),
                 labels={**args.labels, "role": node.role},

@@ -10,7 +10,7 @@ from hcloud.server_types import ServerType
 from honeydue import suggest
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.models.cluster import ZONES, ClusterSettings
-from honeydue.errors import NEXT_LINE, OpsError
+from honeydue.errors import NEXT_LINE, NodeError, OpsError
 
 CORES: Final = 4
 MEMORY_GB: Final = 8
@@ -34,42 +34,46 @@ class Offer(NamedTuple):
     size: str
 
 
-class Order(NamedTuple):
-    """The servers to order with one placement."""
+def placements(cluster: ClusterSettings, names: Collection[str]) -> dict[str, Placement]:
+    return {
+        node.name: Placement(cluster.server_type_of(node), cluster.location_of(node))
+        for node in cluster.nodes
+        if node.name in names
+    }
 
-    placement: Placement
-    names: Sequence[str]
 
-
-def orders(cluster: ClusterSettings, names: Collection[str]) -> list[Order]:
+def orders(cluster: ClusterSettings, names: Collection[str]) -> dict[Placement, list[str]]:
     """Group these nodes by their server type and location."""
     groups: dict[Placement, list[str]] = {}
-    for node in cluster.nodes:
-        if node.name in names:
-            placement = Placement(node.server_type, cluster.location_of(node))
-            groups.setdefault(placement, []).append(node.name)
-    return [Order(placement, group) for placement, group in groups.items()]
+    for name, placement in placements(cluster, names).items():
+        groups.setdefault(placement, []).append(name)
+    return groups
 
 
 def sold_out(
     cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
 ) -> Iterator[OpsError]:
-    """Report the servers for these nodes that are listed as unavailable, with alternatives."""
-    for order in orders(cluster, names):
-        if not is_available(order.placement, types):
-            what = f"{order.placement} is listed as unavailable for {', '.join(order.names)}"
-            yield OpsError(what, how_to_order_another(cluster, order, types, listed=listed))
+    """Report the nodes whose type is unavailable now. Raise NodeError if it is never sold there."""
+    stock = availability(types)
+    for placement, nodes in orders(cluster, names).items():
+        fix = how_to_order_another(cluster, nodes, types, listed=listed)
+        if placement not in stock:
+            raise NodeError(f"Hetzner does not offer {placement}", fix)
+        if not stock[placement]:
+            yield OpsError(f"{placement} is listed as unavailable for {', '.join(nodes)}", fix)
 
 
 def how_to_order_another(
-    cluster: ClusterSettings, order: Order, types: Sequence[ServerType], *, listed: bool
+    cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
 ) -> str:
-    """Return a fix that lists each available alternative, with the commands that select it.
+    """Return a fix that lists the alternatives to one order, with the commands that select them.
 
     `listed` is False if the stack file relies on the default nodes. Pulumi can set a field only in
     an existing list, so the commands then write that list first.
     """
-    wanted, lines = order.placement, []
+    (wanted,) = orders(cluster, names)
+    lines = []
+    all_use_the_default = all(node.name in names and not node.server_type for node in cluster.nodes)
     for offer in alternatives(wanted, types):
         server_type, location = offer.placement
         settings = {}
@@ -77,10 +81,12 @@ def how_to_order_another(
             path = f"honeydue:cluster.nodes[{index}]"
             if not listed:
                 settings[f"{path}.name"] = node.name
-            if node.name in order.names and server_type != wanted.server_type:
+            if node.name in names and server_type != wanted.server_type:
                 settings[f"{path}.serverType"] = server_type
-            if node.name in order.names and location != wanted.location:
+            if node.name in names and location != wanted.location:
                 settings[f"{path}.location"] = location
+        if all_use_the_default and location == wanted.location:  # Later nodes then get it too.
+            settings = {"honeydue:cluster.serverType": server_type}
         commands = [
             suggest.pulumi(f"config set --path '{path}' {new}") for path, new in settings.items()
         ]
@@ -93,19 +99,13 @@ def how_to_order_another(
     return NEXT_LINE.join(["to order another, set one of these, and rerun the command:", *lines])
 
 
-def exists(wanted: Placement, types: Sequence[ServerType]) -> bool:
-    return wanted in {
-        (kind.name, place.location.name) for kind in types for place in filled(kind.locations)
-    }
-
-
-def is_available(wanted: Placement, types: Sequence[ServerType]) -> bool:
+def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
     """Return Hetzner's hint about its stock. An order can succeed or fail regardless."""
-    return any(
-        (kind.name, place.location.name) == wanted and place.available
+    return {
+        Placement(filled(kind.name), filled(place.location.name)): bool(place.available)
         for kind in types
         for place in filled(kind.locations)
-    )
+    }
 
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
@@ -127,19 +127,15 @@ def _offers(kind: ServerType) -> list[Offer]:
     if kind.architecture != "x86" or filled(kind.cores) < CORES or filled(kind.memory) < MEMORY_GB:
         return []
     size = f"{kind.cores} vCPU, {kind.memory:g} GB"
-    placements = [
-        Placement(filled(kind.name), filled(place.location.name))
+    prices = monthly_prices(filled(kind.prices))
+    locations = [
+        filled(place.location.name)
         for place in filled(kind.locations)
-        if place.available and not place.deprecation
+        if place.available and not place.deprecation and place.location.name in prices
     ]
-    prices = filled(kind.prices)
-    return [
-        Offer(monthly_price(prices, placement.location), placement, size)
-        for placement in placements
-    ]
+    return [Offer(prices[name], Placement(filled(kind.name), name), size) for name in locations]
 
 
-def monthly_price(prices: Sequence[Mapping[str, Any]], location: str) -> float:
-    """Return a product's net price, or infinity if it is not sold in that location."""
-    local = [price for price in prices if price["location"] == location]
-    return float(local[0]["price_monthly"]["net"]) if local else float("inf")
+def monthly_prices(prices: Sequence[Mapping[str, Any]]) -> dict[str, float]:
+    """Return a product's net price in each location that sells it."""
+    return {price["location"]: float(price["price_monthly"]["net"]) for price in prices}

@@ -7,7 +7,7 @@ from pydantic import AfterValidator, Strict
 
 from rehearsal.clouds.hetzner.cloud import Cloud, Labels, get
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
-from rehearsal.clouds.hetzner.offers import ZONE, Record
+from rehearsal.clouds.hetzner.offers import ZONES, Record
 from rehearsal.clouds.http import Call, Reply, State
 
 
@@ -40,6 +40,8 @@ def attach(state: State, network: Record, server: Record, address: IPv4Address) 
     subnet = next((subnet for subnet in subnets if address in subnet), None)
     if subnet is None:
         raise invalid("ip", f"{address} is in none of the network's subnets")
+    if network["subnets"][0]["network_zone"] != server["location"]["network_zone"]:
+        raise refuse("no_subnet_available", "no subnet is in the server's network zone")
     in_use = {network["subnets"][0]["gateway"], *(attachment["ip"] for _, attachment in there)}
     in_use |= {str(subnet.network_address), str(subnet.broadcast_address)}
     if str(address) in in_use:
@@ -91,14 +93,14 @@ def declare(cloud: Cloud) -> None:
     ) -> Reply:
         network = cloud.unlocked(call, "networks")
         whole = IPv4Network(network["ip_range"])
-        if network_zone != ZONE:
+        if network_zone not in ZONES.values():
             raise invalid("network_zone", f"network zone {network_zone!r} does not exist")
         if not ip_range.subnet_of(whole):
             raise invalid("ip_range", f"{ip_range} is not inside the network's {whole}")
         if any(ip_range.overlaps(IPv4Network(other["ip_range"])) for other in network["subnets"]):
             raise invalid("ip_range", f"{ip_range} overlaps another subnet of the network")
         # The first address of the whole network is the gateway of every subnet.
-        subnet = {"type": type, "ip_range": str(ip_range), "network_zone": ZONE}
+        subnet = {"type": type, "ip_range": str(ip_range), "network_zone": network_zone}
         network["subnets"].append({**subnet, "gateway": str(whole[1])})
         return cloud.acted(call, "add_subnet", network=network)
 

@@ -14,12 +14,13 @@ from rehearsal.clouds.hetzner.dialect import invalid
 Record = dict[str, Any]
 """An object in the API's JSON format."""
 
-ZONE: Final = "eu-central"
-"""The network zone of all locations here."""
+_EU: Final = ("fsn1", "nbg1", "hel1")
+ZONES: Final = dict.fromkeys(_EU, "eu-central") | {"ash": "us-east"}
+"""The network zone of each location."""
 LOCATIONS: Final[list[Record]] = [
-    {"id": id_, "name": name, "description": name, "network_zone": ZONE}
-    | {"city": name, "country": "DE", "latitude": 50.0, "longitude": 12.0}
-    for id_, name in enumerate(("fsn1", "nbg1", "hel1"), start=1)
+    {"id": id_, "name": name, "description": name, "network_zone": ZONES[name]}
+    | {"city": name, "country": "DE" if name in _EU else "US", "latitude": 50.0, "longitude": 12.0}
+    for id_, name in enumerate(ZONES, start=1)
 ]
 IMAGES: Final[list[Record]] = [
     {
@@ -36,20 +37,21 @@ IMAGES: Final[list[Record]] = [
 ]
 
 
-# Id, name, cores, GB of memory, GB of disk, price. Sold in every location.
+# Id, name, cores, GB of memory, GB of disk, price, and the locations that sell it.
 _SERVER_TYPES: Final = (
-    (115, "cx33", 4, 8.0, 80, 8.49),
-    (116, "cx43", 8, 16.0, 160, 15.99),
-    (110, "cpx32", 4, 8.0, 160, 35.49),
-    (97, "ccx23", 4, 16.0, 160, 85.99),
-    (105, "cx32", 4, 8.0, 80, 6.80),
+    (115, "cx33", 4, 8.0, 80, 8.49, _EU),
+    (116, "cx43", 8, 16.0, 160, 15.99, _EU),
+    (110, "cpx32", 4, 8.0, 160, 35.49, _EU),
+    (24, "cpx31", 4, 8.0, 160, 62.99, ("ash",)),
+    (97, "ccx23", 4, 16.0, 160, 85.99, tuple(ZONES)),
+    (105, "cx32", 4, 8.0, 80, 6.80, _EU),
 )
 _ENDS: Final = {"announced": "2025-10-16T00:00:00Z", "unavailable_after": "2099-01-01T00:00:00Z"}
 
 
-def _prices(month: float, **more: Any) -> list[Record]:
+def _prices(month: float, locations: Iterable[str], **more: Any) -> list[Record]:
     both = {"price_monthly": _price(month), "price_hourly": _price(month / 624)}
-    return [{"location": place["name"], **both, **more} for place in LOCATIONS]
+    return [{"location": location, **both, **more} for location in locations]
 
 
 def _price(net: float) -> Record:
@@ -63,7 +65,7 @@ def pricing() -> Record:
         "server_types": [
             {k: offer[k] for k in ("id", "name", "prices")} for offer in server_types(())
         ],
-        "primary_ips": [{"type": "ipv4", "prices": _prices(0.5)}],
+        "primary_ips": [{"type": "ipv4", "prices": _prices(0.5, ZONES)}],
         **{"floating_ips": [], "load_balancer_types": [], "server_backup": {"percentage": "20"}},
         **{name: {"price_per_gb_month": _price(0.04)} for name in ("image", "volume")},
         "floating_ip": {"price_monthly": _price(3)},
@@ -81,7 +83,9 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
             "disk": disk,
             "architecture": "x86",
             **{"description": name.upper(), "storage_type": "local", "cpu_type": "shared"},
-            "prices": _prices(price, included_traffic=20 << 40, price_per_tb_traffic=_price(1)),
+            "prices": _prices(
+                price, sold_in, included_traffic=20 << 40, price_per_tb_traffic=_price(1)
+            ),
             "deprecated": False,
             "locations": [
                 {
@@ -92,9 +96,10 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
                     "deprecation": _ENDS if name == "cx32" else None,
                 }
                 for place in LOCATIONS
+                if place["name"] in sold_in
             ],
         }
-        for id_, name, cores, memory, disk, price in _SERVER_TYPES
+        for id_, name, cores, memory, disk, price, sold_in in _SERVER_TYPES
     ]
 
 

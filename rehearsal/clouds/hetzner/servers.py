@@ -77,8 +77,10 @@ def _with_servers(call: Call, group: Record) -> Record:
 def _orderable(state: State, wanted: IdOrName, location: str) -> Record:
     """Return the server type, or raise Refusal if it is unavailable in the location."""
     server_type = pick(server_types(state["sold_out"]), wanted, "server_type")
-    place = pick(server_type["locations"], location, "location")
-    if not place["available"]:
+    name = pick(LOCATIONS, location, "location")["name"]
+    if name not in {place["name"] for place in server_type["locations"]}:
+        raise refuse("invalid_input", "unsupported location for server type")
+    if not pick(server_type["locations"], name, "location")["available"]:
         raise refuse("resource_unavailable", "error during placement")
     return server_type
 
