@@ -68,6 +68,8 @@ def make_plan(
     source_identity = ""
     with _unless_forced(force, warnings, f"without the {source.name} cluster and its Redis"):
         source_identity = _identity(source)
+    if not source_identity:
+        warnings.append(f"power off any remaining {source.name} servers, or their worker will run.")
     if source_identity == target_identity:
         what = "honeydue:move.kubeconfig points to the new cluster"
         raise OpsError(what, correct_the_kubeconfig())
