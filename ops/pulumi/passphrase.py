@@ -43,6 +43,8 @@ def is_weak() -> bool:
 def find() -> None:
     """Point Pulumi to the passphrase file from `ops init`, unless the environment sets another."""
     file = Path(PASSPHRASE_FILE).expanduser()
+    if os.environ.get(FILE) == "":
+        del os.environ[FILE]
     if VALUE not in os.environ and file.exists():
         os.environ.setdefault(FILE, str(file))
 
@@ -58,8 +60,9 @@ def fix() -> str:
 def for_a_new_stack() -> None:
     """Generate and save a 138-bit Pulumi passphrase, unless the operator has already set one.
 
-    Raises OpsError if the operator's passphrase is weak.
+    Raises OpsError if the operator's passphrase is weak, or a file would be overwritten.
     """
+    find()
     if is_weak():
         path = (
             f"{PASSPHRASE_FILE}-2"
@@ -74,9 +77,12 @@ def for_a_new_stack() -> None:
         )
     if given() is None:
         file = Path(os.environ.get(FILE) or PASSPHRASE_FILE).expanduser()
+        if file.exists():
+            fix = f"if it is empty, delete it. Otherwise: export {FILE}={file}"
+            raise OpsError(f"{file} exists, but Pulumi gets no passphrase from it", fix)
         groups = ("".join(secrets.choice(_LETTERS) for _ in range(4)) for _ in range(7))
         file.parent.mkdir(parents=True, exist_ok=True)
-        with open(os.open(file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as out:
+        with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
             out.write("-".join(groups) + "\n")
         os.environ[FILE] = str(file)
         print(_GENERATED.format(file=file))

@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from honeydue.errors import OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.failures import PassphraseError
 from rehearsal.home import REPOSITORY
@@ -41,6 +42,19 @@ def test_a_generated_passphrase_is_strong_private_and_never_overwritten(
     passphrase.find()
     passphrase.for_a_new_stack()
     assert file.read_text().strip() == generated
+
+
+def test_an_empty_variable_counts_as_unset_and_no_file_is_overwritten(file: Path) -> None:
+    file.parent.mkdir(parents=True)
+    file.write_text("the passphrase of production")
+    os.environ[passphrase.FILE] = ""
+    passphrase.for_a_new_stack()
+    assert passphrase.given() == file.read_text() == "the passphrase of production"
+
+    os.environ[passphrase.FILE] = "~/.config/honeydue/passphrase"  # Pulumi does not expand it.
+    with pytest.raises(OpsError, match=f"export {passphrase.FILE}={file}"):
+        passphrase.for_a_new_stack()
+    assert file.read_text() == "the passphrase of production"
 
 
 def test_the_operators_own_passphrase_is_not_stored(file: Path) -> None:
