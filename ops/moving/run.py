@@ -77,7 +77,7 @@ def run(stack: Stack, plan: MovePlan, command: Command) -> None:
             target.start()
         with phase("checking the public URLs"):
             seconds = 3 * urls.TIMEOUT_SECONDS
-            results = smoke_test.check_urls(settings.services, settings.login_header, seconds)
+            results = smoke_test.check_urls(settings.services, settings.config, seconds)
         _require_working(results, f"the {target.name} cluster failed the smoke test")
     _report(plan, (datetime.now(UTC) - began).total_seconds(), command)
 
