@@ -73,3 +73,20 @@ def test_make_finds_a_supported_python(tmp_path: Path, default: int, chosen: str
     command = ["make", "--dry-run", f"--file={REPOSITORY}/Makefile", "setup"]
     planned = subprocess.check_output(command, cwd=tmp_path, env={"PATH": path}, text=True)
     assert f"{chosen} -m venv .venv" in planned.splitlines()
+
+
+def test_setup_recreates_a_virtualenv_whose_python_was_removed(tmp_path: Path) -> None:
+    """The new Python creates the virtualenv, and then gives it tools that do nothing."""
+    python = f"""[ "$1" = -c ] && exit
+"{sys.executable}" "$@" --without-pip
+[ "$3" = --clear ] || for tool in python pip uv; do ln -sf "$(which true)" .venv/bin/$tool; done"""
+    path = fake_tools(tmp_path, python3=python, cp="")
+    for folder in ("ops", "scripts"):
+        (tmp_path / folder).symlink_to(REPOSITORY / folder)
+    (tmp_path / ".venv/bin").mkdir(parents=True)
+    (tmp_path / ".venv/bin/python").symlink_to(tmp_path / "removed")
+    for name in (".operator", "old-package"):
+        (tmp_path / ".venv" / name).touch()
+    command = ["make", f"--file={REPOSITORY}/Makefile", "setup"]
+    subprocess.run(command, cwd=tmp_path, env={"PATH": path}, check=True)
+    assert not (tmp_path / ".venv/old-package").exists()
