@@ -46,6 +46,16 @@ def test_it_warns_of_a_secret_key_that_a_plain_init_may_have_generated(
     assert "config set --secret --path honeydue:secrets.SECRET_KEY" in new.output
 
 
+def test_it_advises_pulumi_up_only_after_the_services_are_described(
+    new: FakeProduction, old: Path
+) -> None:
+    assert new.ops(f"init --from {old}", piped=ANSWERS) == 0
+    assert new.output.endswith(" ops init\n")
+    assert "honeydue:cluster.serverType cpx31" in new.output
+    assert new.ops("init") == 0
+    assert new.output.endswith("up --stack prod\n")
+
+
 def test_it_refuses_a_missing_file_and_a_deployed_stack(prod: FakeProduction, old: Path) -> None:
     prod.refuses(f"init --from {old}.missing", "there is no file")
     prod.refuses(f"init --from {old}", "already been deployed")
