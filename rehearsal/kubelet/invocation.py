@@ -41,12 +41,7 @@ def resolve_container(pod: Json, spec: Json, address: str, data: Data, folder: P
         target = folder / "volumes" / mount["name"]
         mounts[mount["mountPath"]] = target / mount.get("subPath", "")
         target.mkdir(parents=True, exist_ok=True)
-        wanted, entries = _read_reference(volumes[mount["name"]], data)
-        for item in wanted.get("items") or [{"key": name, "path": name} for name in entries]:
-            file = target / item["path"]
-            file.parent.mkdir(parents=True, exist_ok=True)
-            file.touch(0o600)  # PostgreSQL's client refuses a key that others may read
-            file.write_bytes(entries[item["key"]])
+        _write_volume(volumes[mount["name"]], data, target)
     environ = mounts["/proc/1/environ"] = mounts["/proc/self/environ"] = folder / "environ"
     environ.write_text("".join(f"{name}={value}\0" for name, value in known.items()))
     paths = {inside: str(outside) for inside, outside in mounts.items()}
@@ -58,6 +53,26 @@ def resolve_container(pod: Json, spec: Json, address: str, data: Data, folder: P
         namespace=pod["metadata"]["namespace"],
         paths=paths,
     )
+
+
+def refresh_config_maps(pod: Json, spec: Json, data: Data, folder: Path) -> None:
+    """Update the container's mounted ConfigMaps. Like a real kubelet, leave a `subPath` alone."""
+    names = {mount["name"] for mount in spec.get("volumeMounts") or () if "subPath" not in mount}
+    for volume in pod["spec"].get("volumes") or ():
+        if volume["name"] in names and "configMap" in volume:
+            _write_volume(volume, data, folder / "volumes" / volume["name"])
+
+
+def _write_volume(volume: Json, data: Data, target: Path) -> None:
+    wanted, entries = _read_reference(volume, data)
+    for item in wanted.get("items") or [{"key": name, "path": name} for name in entries]:
+        file, content = target / item["path"], entries[item["key"]]
+        if not file.exists() or file.read_bytes() != content:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            draft = target.with_name(f".{target.name}")  # A process may watch the volume.
+            draft.touch(0o600)  # PostgreSQL's client refuses a key that others may read
+            draft.write_bytes(content)
+            draft.replace(file)
 
 
 def localize(text: str, paths: Mapping[str, str]) -> str:

@@ -28,7 +28,7 @@ from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
 from rehearsal.kubelet.failures import STATUSES, ImageFault, failure_of
-from rehearsal.kubelet.invocation import localize, resolve_container
+from rehearsal.kubelet.invocation import localize, refresh_config_maps, resolve_container
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -37,6 +37,7 @@ BACK_OFF: Final = (1, 10, 20, 40, 80, 160)  # restart delays in seconds; 300 the
 CRASH_SECONDS: Final = 0.5  # how long a crashing container runs
 POLL_SECONDS: Final = 0.2  # polling interval in seconds
 STEADY_SECONDS: Final = 1  # the same for a ready process that is not expected to exit
+SYNC_SECONDS: Final = 5  # between refreshes of mounted ConfigMaps; a real kubelet takes a minute
 RETRY: Final = 0.3  # seconds before retrying a failed API request
 GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # the pod was deleted or replaced
 _PROBE_FAILURE: Final = "probe failed: HTTP probe failed with statuscode: 503"
@@ -241,7 +242,12 @@ class Pod:
             port, path = probe["httpGet"]["port"], probe["httpGet"]["path"]
             at = program.ports[named.get(port, port)]
             self._wait(probe.get("initialDelaySeconds", 0))
+        synced = time.monotonic()
         while (code := self._process.poll()) is None:
+            if time.monotonic() > synced + SYNC_SECONDS:
+                synced = time.monotonic()
+                with contextlib.suppress(LookupError, Unreachable, Refused):
+                    refresh_config_maps(self.pod, container.spec, self._data, self.folder)
             if container.ready:
                 ready = True
             elif "httpGet" in probe:
