@@ -87,8 +87,8 @@ the time of your own build.
 |---|---|
 {phases}
 
-The worker is replaced during the rollout of api, and its 60 s begin then. The last phase is the part
-of that time which remains after the rollout.
+The worker is replaced during the rollout of api, and its 60 s begin then. The last phase is the
+part of that time which remains after the rollout.
 
 ## Compared with the manual steps
 

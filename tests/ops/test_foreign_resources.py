@@ -28,14 +28,14 @@ def test_status_does_not_take_them_for_ours(prod: FakeProduction) -> None:
 
 
 def test_a_failing_pod_in_another_namespace_is_only_a_warning(prod: FakeProduction) -> None:
-    verdict = headlines(prod)[0]
+    verdict = headlines(prod)[-1]
     failing = pod("api-1", "honeydue-1", **{"app.kubernetes.io/name": "api"})
     failing["metadata"] |= {"namespace": "theirs", "creationTimestamp": "2026-12-01T00:00:00Z"}
     state = {"waiting": {"reason": "CrashLoopBackOff"}}
     failing["status"] = {"phase": "Running", "containerStatuses": [{"state": state}]}
     prod.cluster.pods.append(failing)
 
-    assert headlines(prod)[0] == verdict != "honeydue prod: unhealthy"
+    assert headlines(prod)[-1] == verdict != "honeydue prod: unhealthy"
     assert "theirs/api: CrashLoopBackOff" in prod.output
 
 
