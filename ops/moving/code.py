@@ -13,7 +13,7 @@ from honeydue.production.images.tags import commit_of
 from honeydue.release.planning.advice import Step
 from honeydue.release.planning.dangers import Danger, DangerKind
 from ops.moving.plan import MovePlan
-from ops.terminal import say
+from ops.terminal import say, table
 
 
 def dangers(plan: MovePlan, deployed: Mapping[str, str]) -> Iterator[Danger]:
@@ -24,6 +24,8 @@ def dangers(plan: MovePlan, deployed: Mapping[str, str]) -> Iterator[Danger]:
     try:
         same = [name for name in commits if _is_built_from(images[name], commits[name], settings)]
     except RegistryError as error:
+        rows = [(name, images[name], commit) for name, commit in commits.items()]
+        say(table(("Service", "Old cluster's image", "New cluster's commit"), rows))
         text = f"the clusters' code was not compared, because the registry failed: {error}"
         if plan.stopped:  # An earlier run has begun the move, so the site may be down.
             say(f"warning: {text}", "yellow")

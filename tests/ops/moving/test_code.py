@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 import pytest
@@ -82,6 +83,7 @@ def test_an_unreachable_registry_blocks_neither_resuming_nor_going_back(
     prod.network.apps[REGISTRY] = down
     prod.refuses("move --yes", "--allow-danger")
     assert "registry" in lines(prod, "DANGER")[0]
+    assert re.search(r"api +\S+/honeydue-api:aaaaaaa +aaaaaaa\n", prod.output)
 
     prod.network.apps[REGISTRY] = registry
     assert clusters.kill_a_move(after_steps=4, back=False)
