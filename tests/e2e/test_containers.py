@@ -126,12 +126,18 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
 
 
 def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert(
-    operator: Operator,
+    operator: Operator, user: User
 ) -> None:
     pod = ("--namespace=honeydue-heartbeat", "deployment/honeydue-heartbeat")
+
+    def has_run_every_check() -> bool:
+        """The deploy has just replaced the pod, which Redis's node admits only after a moment."""
+        last_round = operator.run("kubectl", "logs", "--tail=1", *pod).out
+        return '"problems"' in last_round and "check failed" not in last_round
+
+    user.soon(has_run_every_check)
     wait_for_ping(operator, "No problems")
     assert alerts_since(operator, 0) == []
-    assert "check failed" not in operator.must("kubectl", "logs", "--tail=1", *pod)
     account = "--as=system:serviceaccount:honeydue-heartbeat:honeydue-heartbeat"
     for request in ("list secrets", "get nodes --subresource=proxy", "get pods --subresource=log"):
         assert operator.run(*KUBECTL, "auth", "can-i", account, *request.split()).out == "no\n"
