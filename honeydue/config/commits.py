@@ -18,4 +18,12 @@ def is_among(commit: str, others: Iterable[str]) -> bool:
 
 
 def without(commits: Iterable[str], others: Collection[str]) -> set[str]:
-    return {commit for commit in commits if not is_among(commit, others)}
+    """Return the commits that are not among `others`, without comparing each with every other."""
+    left, whole = set(commits), set(others)
+    lengths = {len(commit) for commit in left | whole if len(commit) >= _SHORTEST}
+    beginnings = {other[:length] for other in whole for length in lengths}
+    return {
+        commit
+        for commit in left - beginnings
+        if not any(commit[:length] in whole for length in lengths)
+    }

@@ -1,20 +1,28 @@
 """The rules that only a stack file must meet.
 
-They find settings that could be applied, but would not do what the operator expects. A stored
-release has already run, so they never block a rollback.
+They find settings that could be applied, but would not do what the operator expects. A rule may be
+newer than the value that breaks it, so it must block no rollback, rebuild or hotfix. `parse` sees
+to that for every `Error` that `in_values` or `in_settings` yields:
+
+- A stored release is not checked.
+- A mistake is only a warning in the summary if a config in use (`History.in_use`) gets the same
+  cause for the same value at the error's `place`. So make that place as narrow as you can, and
+  keep values that often change, such as the commit, out of it and out of the cause.
+- A rebuild from the stack file only warns.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Final
 
-from honeydue.config.changes import Config, leaves, leaves_of_file
-from honeydue.config.loading.messages import remove_command
-from honeydue.config.models import services, validators
-from honeydue.config.models.base import Error
+from honeydue.config.changes import Config, leaves, short_name
+from honeydue.config.loading import keys, limits, spelling, variable_mistakes
+from honeydue.config.loading.messages import remove_command, set_command
+from honeydue.config.models import other_databases, services, validators
+from honeydue.config.models.alerts import SAFEGUARDS, unconfigured_warnings
+from honeydue.config.models.base import Error, Place
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.traefik import IpStrategy
@@ -26,50 +34,71 @@ _B2: Final = {
     **dict.fromkeys(("B2_KEY_ID", "B2_APP_KEY"), "secrets"),
 }
 """honeyDue needs all of these or none."""
-_TEXTS: Final = {"environment", "args", "entrypoint", "command", "preDeploy", "healthcheck", "text"}
-"""The keys of a service under which every value is used as text."""
+_KEYS: Final[dict[Place, validators.Check]] = {
+    ("secrets", "APNS_AUTH_KEY"): keys.private_key,
+    ("database", "ca"): keys.ca_certificates,
+    ("operator", "sshPublicKey"): keys.ssh_public_key,
+}
 _TOKEN: Final = "/run/secrets/kubernetes.io/serviceaccount"
 
 
 def in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
-    yield from _changed_by_yaml(given, spelled)
+    yield from spelling.errors(given, spelled)
+    yield from limits.errors(given)
     zone = str(dict(leaves(given)).get(("dns", "zone")))
     for place, value in leaves(given):
-        if place[0] not in ("environment", "secrets") or not isinstance(value, str):
+        if not isinstance(value, str):
             continue
         text = value.replace(zone, "zone")  # The zone may be example.com.
         # A variable may be `todo`, but no secret is.
-        if validators.is_placeholder(text.upper() if place[0] == "secrets" else text):
+        text = text.upper() if place[0] == "secrets" else text
+        if place[0] in ("environment", "secrets") and validators.is_placeholder(text):
             yield Error(place, validators.PLACEHOLDER)
-        elif place == ("secrets", "APNS_AUTH_KEY"):
+        elif "\ufffd" in value and place[0] != "services":
+            cause = "was not UTF-8, so Pulumi has replaced some of its bytes"
+            yield Error(place, cause, "convert it to UTF-8 or base64, and set it again")
+        elif check := _KEYS.get(place):
             try:
-                validators.private_key(value)
+                check(validators.key_file(value))
             except ValueError as error:
                 yield Error(place, str(error))
-
-
-def _changed_by_yaml(given: Config, spelled: Config) -> Iterator[Error]:
-    """Without quotes, Pulumi reads 010 as 8, and 2027-01-01 as 2027-01-01 00:00:00 +0000 UTC."""
-    arrived = dict(leaves(given))
-    for place, spelling in leaves_of_file(spelled):
-        is_text = place[0] == "environment" or _TEXTS.intersection(place[2:])
-        value = arrived.get(place)
-        if not (is_text and isinstance(spelling, str)) or spelling == str(value):
-            continue
-        is_a_number = type(value) is int and not re.fullmatch(r"0|-?[1-9]\d*", spelling)
-        if is_a_number or re.match(r"\d{4}-\d\d-\d\d [\d:.]+ [+-]\d{4}", str(value)):
-            cause = "is read as a number or a date, so the pods would get another value"
-            yield Error(place, cause, "put it in quotes")
 
 
 def in_settings(settings: Settings) -> Iterator[Error]:
     """Check how the settings fit together, once each is valid by itself."""
     yield from _variables(settings)
     yield from _public_variables(settings)
+    yield from variable_mistakes.errors(settings)
+    yield from _safeguards(settings)
+    yield from in_databases(settings)
     for service in settings.services.values():
         yield from _service(service)
         yield from _allow_lists(service)
+
+
+def in_databases(settings: Settings) -> Iterator[Error]:
+    """Check that no database is left without a backup by mistake."""
+    if not settings.database.backups:
+        return
+    for name in other_databases.unlisted(settings):
+        place = ("database", "others", name)
+        steps = (
+            f"to back it up: {set_command(settings.stack, place, 'true')}",
+            f"if it is not yours to back up: {set_command(settings.stack, place, 'false')}",
+        )
+        cause = f"is missing: the secret {name} has the URL of a database that is not backed up"
+        yield Error(place, cause, NEXT_LINE.join(steps))
+    for name in settings.secrets.keys() - other_databases.backed_up(settings).keys():
+        if settings.database.others.get(name):
+            form = "postgres://USER:PASSWORD@HOST:PORT/NAME, with a percent-encoded password"
+            yield Error(("secrets", name), f"cannot be backed up: it must be like {form}")
+
+
+def _safeguards(settings: Settings) -> Iterator[Error]:
+    for problem in unconfigured_warnings(settings.config):
+        place = short_name(SAFEGUARDS[problem.about][0]).split(".")
+        yield Error(tuple(place), f"is not set, so {problem.cause}", problem.fix)
 
 
 def _variables(settings: Settings) -> Iterator[Error]:

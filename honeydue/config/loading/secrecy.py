@@ -7,6 +7,7 @@ from typing import Literal
 
 from honeydue.config.changes import Config, leaves, leaves_of_file, short_name
 from honeydue.config.loading.messages import is_secret, locate
+from honeydue.config.loading.plaintext import has_a_secret
 from honeydue.config.models.base import names_in
 
 Names = tuple[str, ...]
@@ -26,9 +27,12 @@ def secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -
     setting = tuple(short_name(path).split("."))
     if any(names[: len(setting)] == setting[: len(names)] for names in encrypted):
         return "secret"
-    found = {
-        _in_the_schema(names_in(place)) for value in values for place, _ in leaves(value, setting)
-    }
+    parts = [leaf for value in values for leaf in leaves(value, setting)]
+    if any(
+        ("secrets", place[-1]) in encrypted or has_a_secret(place, leaf) for place, leaf in parts
+    ):
+        return "secret"
+    found = {_in_the_schema(names_in(place)) for place, _ in parts}
     if "secret" in found:
         return "secret"
     return "unknown" if "unknown" in found else "plain"

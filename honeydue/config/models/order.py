@@ -30,6 +30,14 @@ def predecessors(declared: Services) -> Graph:
     return {name: set(before[name]) for name in TopologicalSorter(before).static_order()}
 
 
+def workers(declared: Services) -> Graph:
+    """Map each service that neither is nor needs a public or primary one to all that it needs."""
+    graph = _needs(declared)
+    central = {name for name, service in declared.items() if service.hosts or service.primary}
+    needs = {name: _reachable(graph, name) for name in declared.keys() - central}
+    return {name: needed for name, needed in needs.items() if central.isdisjoint(needed)}
+
+
 def cyclic_calls(job: Service, declared: Services) -> list[str]:
     """Return the services that a `preDeploy` Job calls, but that must wait for it to finish."""
     graph = _needs(declared)

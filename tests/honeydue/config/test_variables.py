@@ -13,7 +13,6 @@ from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
-from honeydue.errors import OpsError
 from tests.support.sample import (
     GONE,
     Change,
@@ -126,16 +125,6 @@ def test_a_number_in_a_merged_map_needs_quotes_too(tmp_path: Path) -> None:
     file.write_text("config: { honeydue:environment: { <<: { UMASK: 010 } } }")
     with pytest.raises(SettingsError, match=r"(?s)environment\.UMASK\n.*in quotes"):
         stack_file.validate("prod", changed(env("UMASK", 8)), file)
-
-
-def test_a_date_that_does_not_exist_needs_quotes(tmp_path: Path) -> None:
-    file, given = tmp_path / "Pulumi.prod.yaml", changed(env("UNTIL", "2027-02-30"))
-    file.write_text("config:\n  honeydue:environment: { UNTIL: 2027-02-30 }")
-    assert stack_file.written(file) == {}, "a rollback reads this, and must not fail"
-    with pytest.raises(OpsError, match=r"(?s)honeydue:environment\.UNTIL.*in quotes"):
-        stack_file.validate("prod", given, file)
-    file.write_text(file.read_text().replace("2027-02-30", '"2027-02-30"'))
-    assert stack_file.validate("prod", given, file).environment["UNTIL"] == "2027-02-30"
 
 
 @pytest.mark.parametrize(

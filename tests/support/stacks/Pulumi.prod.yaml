@@ -8,10 +8,11 @@ config:
     api:
       build: { target: api }
       primary: true
-      replicas: 3
+      replicas: 3 # Before you add more, lower DB_MAX_OPEN_CONNS below.
       port: 8000
       hosts: [api, "@"] # "@" is the domain itself
       healthcheck: /api/health/
+      middlewares: [{ path: /metrics, ipAllowList: { sourceRange: [192.0.2.1/32] } }] # admits nobody
       # Deploys are verified with paths that use the database. `ops init` asks for the first.
       # smokeTest: [/api/version/, { path: /api/tasks/, login: true }]
       secrets: all
@@ -84,7 +85,8 @@ config:
     BASE_URL: https://api.myhoneydue.com
     DB_PORT: "5432"
     DB_SSLMODE: verify-full
-    DB_MAX_OPEN_CONNS: "13" # A rollout runs 7 pods, and PostgreSQL allows 100 connections.
+    # PostgreSQL allows 100 connections. A rollout runs the worker and twice api's replicas: 7 pods.
+    DB_MAX_OPEN_CONNS: "13"
     EMAIL_PORT: "587" # Hetzner blocks 25 and 465.
     EMAIL_USE_TLS: "true"
     DEFAULT_FROM_EMAIL: honeyDue <noreply@myhoneydue.com>
@@ -95,7 +97,7 @@ config:
     EMAIL_HOST: CHANGE_ME
     EMAIL_HOST_USER: CHANGE_ME
     APNS_KEY_ID: CHANGE_ME
-    APNS_AUTH_KEY_ID: CHANGE_ME # the same ID, because we do not know which name honeyDue reads
+    APNS_AUTH_KEY_ID: CHANGE_ME # the same ID. Keep the one of these two names that your env file has
     APNS_AUTH_KEY_PATH: /secrets/apns/apns_auth_key.p8 # as in the `files` of api and worker
     APNS_TEAM_ID: CHANGE_ME
     APNS_TOPIC: CHANGE_ME

@@ -1,0 +1,61 @@
+"""What the operator has typed is what arrives: finds the texts that YAML or Pulumi has changed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from honeydue.config.changes import Config, leaves, leaves_of_file
+from honeydue.config.loading.messages import QUOTE, locate
+from honeydue.config.loading.yaml_tree import NUMBER, Plain
+from honeydue.config.models.base import MAY_BE_OFF, Error, Place, as_text, names_in
+
+_DATE_OF_GO: Final = r"\d{4}-\d\d-\d\d [\d:.]+ [+-]\d{4} \S+"
+_MAY_CHANGE: Final = rf"(?!(0|-?[1-9]\d{{0,14}})$){NUMBER}|True|TRUE|False|FALSE"
+
+
+def errors(given: Config, spelled: Config) -> Iterator[Error]:
+    """Compare the values with the file.
+
+    They may also differ because `ops deploy` has set another commit, so only a difference that
+    the spelling explains is an error.
+    """
+    spellings = dict(leaves_of_file(spelled))
+    for place, value in leaves(given):
+        typed = spellings.get(place)
+        is_quoted = type(typed) is str and typed == value
+        if re.fullmatch(_DATE_OF_GO, str(value)) and not is_quoted:
+            cause = "is read as a date, which Pulumi rewrites with a time and a zone"
+            yield Error(place, cause, f"restore the date's own spelling, and {QUOTE}")
+        elif isinstance(typed, str) and typed != as_text(value) and _is_text(place):
+            yield from _difference(place, typed, value)
+
+
+def _difference(place: Place, typed: str, value: object) -> Iterator[Error]:
+    if typed[:1].isspace() and typed.split() == str(value).split():
+        yield Error(place, "begins with an empty line, which Pulumi drops", "delete that line")
+    elif not isinstance(typed, Plain):
+        return
+    elif value is None and typed.startswith("#"):
+        cause = "is read as nothing, because # begins a comment"
+        yield Error(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
+    elif value is None and _is_an_item(place) and place[0] != "secrets":
+        yield Error(place, "is read as nothing", f"delete it, or {QUOTE}")
+    elif typed.startswith("!"):
+        yield Error(place, "begins with !, so YAML reads its first word as a tag", QUOTE)
+    elif re.fullmatch(_MAY_CHANGE, typed) and (not isinstance(value, str) or value.isdigit()):
+        yield Error(place, "is read as a number or a boolean, which changes its spelling", QUOTE)
+
+
+def _is_text(place: Place) -> bool:
+    """Only the value of a quantity or a switch matters. A `patch` has Kubernetes's own types."""
+    _, field = locate(names_in(place))
+    if not field or field.alias == "cpu" or MAY_BE_OFF in field.metadata:
+        return False
+    return not re.search(r"\b(int|bool|Any)\b", str(field.annotation))
+
+
+def _is_an_item(place: Place) -> bool:
+    """A field without a value is unset, but an item of a list or a map has no default."""
+    return locate(names_in(place))[1] is locate(names_in(place[:-1]))[1]

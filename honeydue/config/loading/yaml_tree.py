@@ -1,0 +1,148 @@
+"""Reads YAML as Pulumi does, and keeps the spelling and the position of every value.
+
+Pulumi's parser is a port of libyaml, so this uses libyaml's. PyYAML's loaders differ from Pulumi:
+they convert `no` and `12:30`, and reject a second document, an unknown tag and a redefined anchor.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from typing import Any, Final
+
+import yaml
+from yaml.scanner import ScannerError
+
+MAX_SIZE: Final = 1_000_000
+MAX_DEPTH: Final = 50
+NUMBER: Final = r"[-+]?(0[xX][\da-fA-F_]+|0[oObB][0-7_]+|\.?\d[\d_.]*([eE][-+]?[\d_]+)?)"
+
+
+class LimitError(yaml.YAMLError):
+    """The document is too large or too deep."""
+
+
+class Plain(str):
+    """A value without quotes, as it was typed, even if YAML takes it for a comment or a tag."""
+
+    __slots__ = ()
+
+
+@dataclass
+class YamlNode:
+    """The value at `text[start:end]`. `data` has only dicts, lists, `Plain` and quoted texts."""
+
+    start: int
+    end: int
+    data: Any = None
+    children: list[YamlNode] = field(default_factory=list)
+    """A mapping's keys and values alternate. An alias has no children."""
+    is_flow: bool = False
+    alias_of: YamlNode | None = None
+    depth: int = 0
+    size: int = 1
+
+
+def parse(text: str) -> YamlNode:
+    """Return the first document. Raises YAMLError."""
+    try:
+        return _Reader(text).document()
+    except ScannerError:  # Only Pulumi accepts a comment that is indented with tabs.
+        spaced = re.sub(r"(?m)^[ \t]+(?=#|$)", lambda indent: " " * len(indent[0]), text)
+        return _Reader(spaced).document()
+
+
+class _Reader:
+    """Checks the limits while it reads, because a few aliases can expand to gigabytes."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._events = yaml.parse(text, yaml.CSafeLoader)
+        self._anchors: dict[str, YamlNode] = {}
+
+    def document(self) -> YamlNode:
+        first = next((event for event in self._events if isinstance(event, yaml.NodeEvent)), None)
+        root = self._node(first, 0) if first else YamlNode(0, 0)
+        list(islice(self._events, 2))  # Only the end, or another document, may follow.
+        return root
+
+    def _node(self, event: Any, level: int) -> YamlNode:
+        start, end = event.start_mark.index, event.end_mark.index
+        if isinstance(event, yaml.AliasEvent):
+            if not (target := self._anchors.get(str(event.anchor))):
+                raise _error("a value that begins with * is an alias, so put it in quotes", event)
+            return replace(target, start=start, end=end, children=[], alias_of=target)
+        node = YamlNode(start, end)
+        if isinstance(event, yaml.ScalarEvent):
+            node.data, node.size = self._spelling(event, end), len(event.value) + 1
+        else:
+            self._read_children(node, event, level)
+        if event.anchor:
+            self._anchors[event.anchor] = node
+        return node
+
+    def _spelling(self, event: yaml.ScalarEvent, end: int) -> str:
+        if event.tag and event.tag.startswith("!"):
+            return Plain(f"{event.tag} {event.value}")
+        if event.style or event.tag == "tag:yaml.org,2002:str":
+            return str(event.value)
+        comment = re.compile(r"[ \t]+(#\S+)").match(self._text, end)
+        return Plain(event.value or (comment[1] if comment else ""))
+
+    def _read_children(self, node: YamlNode, opening: Any, level: int) -> None:
+        while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
+            if level >= MAX_DEPTH or (child := self._node(event, level + 1)).depth >= MAX_DEPTH:
+                raise LimitError(f"is nested more than {MAX_DEPTH} levels deep")
+            node.children.append(child)
+            node.depth = max(node.depth, child.depth + 1)
+            node.size += child.size
+            if node.size > MAX_SIZE:
+                raise LimitError(f"has over {MAX_SIZE:,} characters once its aliases are expanded")
+        node.is_flow = bool(opening.flow_style)
+        assert event.end_mark
+        node.end = event.end_mark.index if node.is_flow else node.children[-1].end
+        items = [child.data for child in node.children]
+        is_a_list = isinstance(opening, yaml.SequenceStartEvent)
+        node.data = items if is_a_list else _mapping(items, opening)
+
+
+def _mapping(items: list[Any], opening: Any) -> dict[str, Any]:
+    if not all(isinstance(key, str) for key in items[::2]):
+        raise _error("a value that begins with {{ needs quotes", opening)
+    own = dict(zip(items[::2], items[1::2], strict=True))
+    sources = own.pop("<<", [])
+    merged: dict[str, Any] = {}
+    for source in reversed(sources) if isinstance(sources, list) else [sources]:
+        if not isinstance(source, dict):
+            raise _error("<< must be followed by a mapping", opening)
+        merged |= source
+    return merged | own
+
+
+def _error(problem: str, event: Any) -> yaml.YAMLError:
+    return yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
+
+
+def resolved(data: Any) -> Any:
+    """Return a node's data with the numbers, booleans and nulls that Pulumi reads in it."""
+    if isinstance(data, dict):
+        return {str(key): resolved(item) for key, item in data.items()}
+    if isinstance(data, list):
+        return [resolved(item) for item in data]
+    if not isinstance(data, Plain):
+        return data
+    if data in ("", "~", "null", "Null", "NULL") or data.startswith("#"):
+        return None
+    if data in ("true", "True", "TRUE", "false", "False", "FALSE"):
+        return data.lower() == "true"
+    if re.fullmatch(NUMBER, data, re.ASCII):
+        digits = data.replace("_", "")
+        with suppress(ValueError):
+            return int(digits, 8 if re.fullmatch(r"[-+]?0\d+", digits) else 0)
+        with suppress(ValueError):
+            if math.isfinite(float(digits)):
+                return float(digits)
+    return str(data)

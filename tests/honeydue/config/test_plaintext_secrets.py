@@ -1,0 +1,197 @@
+"""Test that a secret cannot be stored in plaintext by mistake, and that references resolve."""
+
+from __future__ import annotations
+
+import shlex
+
+import pytest
+
+from honeydue.config import changes
+from honeydue.ops.setup.plaintext import plain_names
+from honeydue.release.report.summary import describe_changes
+from tests.support.sample import GONE, Change, both, config, env, problems, settings, with_service
+
+KEY = "xK9fQ2mZ7pLw4vRt"
+SECRETS = [
+    *(("STRIPE_API_KEY", f"sk_live_{KEY}"), ("JWT_SIGNING_KEY", f"/{KEY}+x="), ("SALT", KEY)),
+    *(("SMTP_PASSWORD", "correct horse"), ("PGPASSWORD", "hunter2"), ("smtpPass", "Pa$Sword")),
+    *(("GH_TOKEN", "abcd-efgh-ijkl"), ("SECRET_KEY_BASE", "0123456789abcdef" * 4)),
+    *(("DATABASE_URL", "postgres://app:hunter2@db/app"), ("CACHE", "redis://:123456@cache:6379")),
+    *(("QUEUE", "amqp://$(POSTGRES_USER):a/b+c@mq"), ("MYSQL", "app:hunter2@tcp(db:3306)/app")),
+    *(("DB", "host=db password='a b' user=app"), ("DB", "Server=db;Pwd=1234;")),
+    *(("DB", "jdbc:postgresql://db/app?password=words"), ("FEED", f"https://x.io/?api_key={KEY}")),
+    *(("SENTRY_DSN", f"https://{KEY}@sentry.io/1"), ("SLACK_WEBHOOK", f"https://x.io/T0/{KEY}")),
+    *(("HEADERS", f"Authorization=Bearer {KEY}"), ("ACCOUNT", f'{{"client_secret": "{KEY}"}}')),
+    ("SIGNER", "-----BEGIN EC PRIVATE KEY-----\nMHcC\n-----END EC PRIVATE KEY-----"),
+    *(("DJANGO_SECRET_KEY", "a9{k}x!2-_q$ZT+1)m%s7&^w"), ("DB_PASSWORD", "/x9!kq2#z")),
+    *(("API_KEY_SENDGRID", KEY), ("SMTP_PASSWORD_2", "hunter2"), ("MEILI_MASTER_KEY", "my-key")),
+    *(("STRIPE_SK", f"sk_live_{KEY}"), ("GIT_URL", f"https://ghp_{KEY}@github.com/a/b")),
+    *(("SMTP_URL", "smtp://me@x.io:hunter2@smtp.x.io:587"), ("BLOB", f"https://x.io/?sig={KEY}")),
+    *(("REDIS_ARGS", "--requirepass hunter2"), ("GITHUB_PAT", KEY), ("AUTH_HEADER", f"Bot {KEY}")),
+]
+HARMLESS = [
+    *(("MAX_TOKEN", "4096"), ("REQUIRE_PASSWORD", "True"), ("TOKEN_TTL", "15m"), ("PASSWORD", "")),
+    *(("APNS_KEY_ID", "86R5D9Z3HL"), ("OAUTH_CLIENT_ID", KEY), ("CACHE_KEY_PREFIX", "honeydue")),
+    *(("PASSWORD_HASHER", "argon2id"), ("AUTH0_DOMAIN", f"dev-{KEY}.auth0.com"), ("BYPASS", "all")),
+    *(("AUTH_URL", f"https://login.x.io/{KEY}/v2"), ("WEBHOOK_URL", "https://x.io/stripe/hook")),
+    *(("RESET", "https://x.io/reset?token={token}"), ("CDN", "https://x.io:443/react@18")),
+    *(("PRIVATE_KEY", "/keys/AuthKey_86R5D9Z3HL.p8"), ("DB_PASSWORD", "/run/secrets/db")),
+    *(("STRIPE_PUBLISHABLE_KEY", f"pk_live_{KEY}"), ("DB", "postgres://app@db/app?sslmode=off")),
+    *(("GIT", "ssh://git@host:22/a.git"), ("DB", "postgres://app:${PGPASSWORD}@db/app")),
+    *(("MAX_TOKEN", "-1"), ("MAX_TOKEN", "8k"), ("PROXY_PASS", "backend:8000")),
+    *(("TLS_PRIVATE_KEY", "keys/privkey.pem"), ("PRIVATE_KEY", "~/.ssh/id_ed25519")),
+    *(("GOOGLE_CREDENTIALS", "app-3f9a1c7be02d.json"), ("URL", "http://[::1]:80/@me")),
+    *(("WEBHOOK_URL", "https://d1a2b3c4d5e6f7.cloudfront.net/hook"), ("RECAPTCHA_SITE_KEY", KEY)),
+    *(("KEYCLOAK_REALM", KEY), ("TOKENIZER", "Qwen2TokenizerFast"), ("AUTH_CLIENT_IDS", KEY)),
+    *(("PASSWORD_HASHERS", "hashers.PBKDF2PasswordHasher"), ("API_TOKEN", "Bearer ${TOKEN}")),
+    ("KMS_KEY", "arn:aws:kms:eu-west-1:123456789012:key/3f9a1c7b-e02d-4f6a-8c5e-1b7d9a0c2e4f"),
+]
+
+
+@pytest.mark.parametrize(("name", "text"), SECRETS)
+def test_a_plaintext_secret_is_refused_and_never_shown(name: str, text: str) -> None:
+    variable = {name: text}
+    for path, given in {
+        "environment": None,
+        "services.api.environment": variable,
+        "services.api.build.args": variable,
+        "services.api.preDeploy": {"command": ["migrate"], "environment": variable},
+    }.items():
+        found = problems(config(path, given) if given else env(name, text))
+        assert [problem.setting.rpartition(".")[2] for problem in found] == [name]
+        assert "config set -s prod --secret --path honeydue:secrets." in found[0].fix
+        assert text not in str(found[0])
+    for path, new in {
+        f"honeydue:environment.{name}": text,
+        "honeydue:services.a": {"environment": variable},
+    }.items():
+        assert next(describe_changes({path: (None, new)}, ()))[1].endswith("will be added")
+    assert not plain_names(variable, variables=[name], secrets=[])
+
+
+@pytest.mark.parametrize(("name", "text"), HARMLESS)
+def test_an_ordinary_value_passes(name: str, text: str) -> None:
+    assert not problems(env(name, text), with_service("api", environment={name: text}))
+
+
+def test_a_public_variable_and_a_reference_pass() -> None:
+    public = {"NEXT_PUBLIC_API_KEY": KEY, "NEXT_PUBLIC_MAP": f"https://x.io/?token={KEY}"}
+    url = {"DB": "postgres://app:$(POSTGRES_PASSWORD)@db/app", "API_TOKEN": "$(SECRET_KEY)"}
+    assert not problems(with_service("api", build={"args": public}, environment=public | url))
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"command": ["serve", f"--api-token={KEY}"]},
+        {"preDeploy": ["migrate", "postgres://app:hunter2@db/app"]},
+        {"files": {"/etc/app.yaml": {"text": f"smtp:\n  password: {KEY}\n"}}},
+    ],
+)
+def test_a_secret_in_a_command_or_a_file_is_refused(fields: dict[str, object]) -> None:
+    (problem,) = problems(with_service("api", **fields))
+    assert "plaintext" in problem.cause
+
+
+@pytest.mark.parametrize("name", ["MAIL_TOKEN", "SECRET_KEY"])
+def test_the_fixes_give_each_service_its_value_and_overwrite_no_secret(name: str) -> None:
+    wanted = {"api": {name: f"{KEY}1"}, "admin": {name: f"{KEY}2", "SMS_TOKEN": f"{KEY}3"}}
+    edits = [with_service(service, environment=dict(own)) for service, own in wanted.items()]
+    listed = {}
+    for problem in problems(*edits):
+        _, service, _, variable = problem.setting.split(".")
+        for words in map(shlex.split, problem.fix.splitlines()[0].split(" && ")):
+            # Otherwise Pulumi refuses a value that looks random, and any two of these options.
+            assert {"--secret", "--plaintext", "--type"} & {*words} in (
+                {"--secret"},
+                {"--plaintext"},
+            )
+            path, new = (
+                (words[-1], wanted[service][variable]) if "--secret" in words else words[-2:]
+            )
+            path, _, index = changes.short_name(path).partition("[")
+            if index:
+                listed[index] = new
+            edits.append(config(path, list(listed.values()) if index else new))
+    assert not problems(*edits)
+    fixed = settings(*edits)
+    for service, own in wanted.items():
+        values = fixed.values_of(fixed.services[service])
+        secrets = fixed.secret_values_of(fixed.services[service])
+        assert {variable: secrets[values[variable][2:-1]] for variable in own} == own
+    assert fixed.secret_values["SECRET_KEY"] == settings().secret_values["SECRET_KEY"]
+
+
+@pytest.mark.parametrize(
+    ("password", "is_refused"),
+    [*((f"ab{sign}xy", True) for sign in "/@#?% "), ("a-b_c+d=", False), ("ab%2Fcd", False)],
+)
+def test_a_password_that_would_break_its_url_is_refused(password: str, is_refused: bool) -> None:
+    url = with_service("api", environment={"QUEUE": "amqp://app:$(MQ)@mq/"})
+    found = problems(url, config("secrets.MQ", password))
+    assert ["percent-encoded" in problem.fix for problem in found] == [True] * is_refused
+    assert password not in str(found)
+
+
+def test_a_summary_hides_a_value_that_is_being_encrypted() -> None:
+    moved = {"honeydue:environment.A": ("words", None), "honeydue:secrets.B": (None, "words")}
+    assert "words" not in str(list(describe_changes(moved, ())))
+    assert "old" not in str(
+        list(describe_changes({"honeydue:environment.B": ("old", None)}, [("secrets", "B")]))
+    )
+
+
+def test_a_summary_shows_what_pulumi_or_the_terminal_would_interpret() -> None:
+    ((_, text),) = describe_changes({"honeydue:environment.A": (None, "é<{%red%}>\x9b\u202e")}, ())
+    assert text.endswith(r'"é\u003c{%red%}>\u009b\u202e"')
+
+
+AS_A_FILE = with_service("api", files={"/key": {"secret": "SECRET_KEY"}})
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_service("admin", environment={"SESSION_SECRET": "$(SECRET_KEY)"}),
+        with_service("admin", environment={"URL": "$(BASE_URL)/admin"}),
+        with_service("admin", environment={"PATH": "$(PATH):/app"}),
+        with_service("admin", command=["serve", "--queue=$(REDIS_URL)"]),
+        with_service("api", environment={"SESSION_SECRET": "$(SECRETKEY)"}),
+        with_service("api", preDeploy={"command": ["a"], "environment": {"URL": "$(PORT)"}}),
+        with_service("api", build={"args": {"URL": "$(BASE_URL)"}}),
+        both(AS_A_FILE, with_service("api", command=["$(SECRET_KEY)"])),
+        both(AS_A_FILE, with_service("api", environment={"B2_APP_KEY": "$(B2_APP_KEY)-2"})),
+        env("SESSION_SECRET", "$(SECRET_KEY)"),
+        config("secrets.DSN", "postgres://app:$(POSTGRES_PASSWORD)@db/app"),
+    ],
+)
+def test_a_reference_that_would_stay_literal_is_refused(change: Change) -> None:
+    (problem,) = problems(change)
+    assert "$(" in problem.cause
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_service("admin", secrets=["SECRET_KEY"], environment={"A": "$(SECRET_KEY)$(PORT)"}),
+        with_service("admin", environment={"A": "$$(SECRET_KEY)", "B": "$(A)"}),
+        with_service("admin", command=["sh", "-c", "echo $(date) $(id -u)"]),
+        with_service("api", environment={"A": "$(BASE_URL) $(REDIS_URL) $(PORT)"}, preDeploy=["a"]),
+        with_service("api", environment={"BASE_URL": "$(BASE_URL)/v2"}),
+        both(AS_A_FILE, with_service("api", environment={"SECRET_KEY": "$(SECRET_KEY)"})),
+        config("secrets.RANDOM", "a$(B)c"),
+    ],
+)
+def test_a_reference_that_resolves_passes(change: Change) -> None:
+    assert not problems(change)
+
+
+def test_an_imported_reference_becomes_a_secret_because_that_stays_literal() -> None:
+    assert not plain_names({"URL": "$(BASE_URL)/a"}, variables=[], secrets=[])
+
+
+@pytest.mark.parametrize("path", ["alerts", "database.backups"])
+def test_alerts_and_backups_need_an_explicit_choice(path: str) -> None:
+    (problem,) = problems(config(path, GONE))
+    assert f"honeydue:{path} false" in problem.fix
+    assert not problems(config(path, False))
