@@ -29,6 +29,14 @@ def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
             yield Problem(expiry.about, symptom, f"its expiry date is {expiry.day}", expiry.fix)
 
 
+Reminder = tuple[str, Problem]
+"""The day from which a problem is reported, such as 2029-11-01, and that problem."""
+
+
+def due(reminders: Iterable[Reminder], now: datetime) -> list[Problem]:
+    return [Problem(*problem) for day, problem in reminders if day <= str(now.date())]
+
+
 def end_of_life(minor: int, known: Mapping[str, str]) -> date:
     """Return the last day of security fixes for Kubernetes 1.`minor`.
 

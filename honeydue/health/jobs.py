@@ -42,7 +42,9 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
     from cronsim import CronSim  # noqa: PLC0415 - the other rules need only the standard library
 
     name, spec = cron_job["metadata"]["name"], cron_job["spec"]
-    since = last_edited(cron_job)  # A new schedule can include times that have already passed.
+    # A new schedule can include times that have already passed. But each deploy is an edit too,
+    # which must not hide a run that hangs.
+    since = created(active[0]) if active else last_edited(cron_job)
     if scheduled := cron_job["status"].get("lastScheduleTime"):
         since = max(since, datetime.fromisoformat(scheduled))
     due = next(CronSim(spec["schedule"], since))

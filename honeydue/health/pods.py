@@ -15,10 +15,7 @@ ENDED: Final = ("Succeeded", "Failed")
 """The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
 TRAEFIK: Final = "traefik"
 DECLARED: Final = "honeydue.com/declared"
-"""The annotation that repeats a workload's images, and its `replicas` or `suspend`, as JSON.
-
-A refresh copies a manual change of those fields into Pulumi's state, but does not change this.
-"""
+"""The annotation that repeats a workload's declared `replicas` or `suspend`, as JSON."""
 _NO_CRASH: Final = (0, 143, 255)
 """The exit codes after a normal end, a SIGTERM, and a reboot of the node."""
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Collection, Container, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
-from urllib.parse import quote
+from urllib.parse import quote, unquote, urlsplit
 
 from honeydue import suggest
 
@@ -58,6 +58,8 @@ class UrlCheck:
     interval: float = 0
     """The seconds between requests that its `rateLimit` middleware allows."""
     mark: str = "1"
+    mirrors: Mapping[str, str] = field(default_factory=dict)
+    """For a required path, its URL on each other host of the service."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,6 +99,19 @@ def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
 def uncached(url: str) -> str:
     """Add a random parameter to the URL, because Cloudflare ignores a client's Cache-Control."""
     return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
+
+
+def on_the_other_host(check: UrlCheck, response: UrlResponse) -> UrlCheck | None:
+    """Return the check that decides instead, after a redirect to the same path on a mirror.
+
+    It has our own URL, and not the redirect's, so a login never leaves the service's hosts.
+    """
+    target = re.match(r"https?://([^/?#]+)([^?#]*)", response.headers.get("location", ""))
+    if not (300 <= response.first < 400 and target and target[1] in check.mirrors):
+        return None
+    if unquote(target[2] or "/") != unquote(urlsplit(check.url).path):
+        return None
+    return replace(check, url=check.mirrors[target[1]], mirrors={})
 
 
 def judge(check: UrlCheck, response: UrlResponse) -> Verdict:

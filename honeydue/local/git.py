@@ -42,8 +42,9 @@ def is_unchanged_since(project: Path, commit: str) -> bool:
 
 def fetch_command(folder: str) -> str:
     """Return the command that fetches every commit. A shallow clone also has only one branch."""
-    git = ["git", "-C", folder]
+    git, branches = ["git", "-C", folder], "+refs/heads/*:refs/remotes/origin/*"
     if run(*git, "rev-parse", "--is-shallow-repository").stdout.strip() == "true":
-        branches = "+refs/heads/*:refs/remotes/origin/*"
         return shlex.join([*git, "fetch", "--unshallow", "origin", branches])
+    if run(*git, "config", "remote.origin.fetch").stdout.strip() not in ("", branches):
+        return shlex.join([*git, "fetch", "origin", branches])
     return shlex.join([*git, "fetch"])

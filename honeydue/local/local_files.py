@@ -9,6 +9,11 @@ import tempfile
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
+from typing import Final
+
+POD_LOGS: Final = "-pods.log"
+_AGE: Final = timedelta(days=30)
+_POD_LOG_BYTES: Final = 100_000_000
 
 
 def local_folder() -> Path:
@@ -43,8 +48,14 @@ def save_file(name: str, text: str) -> Path:
 
 
 def _delete_old_logs() -> None:
-    """Delete logs that are older than 30 days, but always keep the newest 100."""
-    for file in sorted(local_folder().glob("*.log"))[:-100]:
+    """Delete logs after 30 days, but keep the newest 100 of our own. Limit the size of pods'."""
+    size = 0
+    for number, file in enumerate(sorted(local_folder().glob("*.log"), reverse=True)):
         with suppress(OSError):  # Another command may have just deleted it.
-            if datetime.now() - datetime.fromtimestamp(file.stat().st_mtime) > timedelta(days=30):
+            is_old = datetime.now() - datetime.fromtimestamp(file.stat().st_mtime) > _AGE
+            if file.name.endswith(POD_LOGS):
+                size += file.stat().st_size
+                if is_old or size > _POD_LOG_BYTES:
+                    file.unlink()
+            elif is_old and number >= 100:
                 file.unlink()

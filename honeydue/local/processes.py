@@ -34,7 +34,7 @@ def run(
             executable=require(tool),
             env=environment(tool, **variables or {}),
             timeout=timeout,
-            text=not isinstance(stdin, bytes),
+            errors=None if isinstance(stdin, bytes) else "replace",  # This selects text mode.
             capture_output=True,
             check=False,
         )

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cache
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -46,7 +47,8 @@ from honeydue.clients.kubernetes.objects import (
     uid_of,
 )
 from honeydue.config.timeouts import GRACE_SECONDS
-from honeydue.errors import NodeError, UnreachableError
+from honeydue.errors import NodeError, OpsError, UnreachableError
+from honeydue.local.processes import run
 from honeydue.local.threads import map_concurrently
 from honeydue.local.waiting import Report, no_report, wait_until, waiting_for
 
@@ -160,6 +162,9 @@ def k3s_version(node: core_v1.Node) -> str:
 class Cluster(Kubernetes):
     """A Kubernetes client that can also check, drain and remove nodes."""
 
+    _member_list_status = 200
+    """The status of the last response to a request for etcd's members."""
+
     @waiting_for("the nodes")
     def nodes(self) -> dict[str, Node]:
         """Return all nodes, including etcd members without a Node. Raises UnreachableError."""
@@ -259,6 +264,7 @@ class Cluster(Kubernetes):
             return [why] if why else []
 
         _wait(f"{name} cannot be taken down", blockers, JOIN_SECONDS, report)
+        self.warn_of_unknown_members(report)
 
     def drain(self, name: str, report: Report = no_report) -> None:
         """Cordon the node and evict its pods, one per service at a time, like `kubectl drain`.
@@ -335,6 +341,11 @@ class Cluster(Kubernetes):
         """Remove a node whose server is off or gone from Kubernetes and etcd. Raises NodeError."""
         what = f"{name} has not left the cluster"
         _wait(what, lambda: self._request_removal(name), LEAVE_SECONDS, report)
+        self.warn_of_unknown_members(report)
+
+    def warn_of_unknown_members(self, report: Report) -> None:
+        if (status := self._member_list_status) != 200:
+            report(f"warning: etcd's member list returned {status}, so only Nodes were counted")
 
     def leave_etcd(self, name: str, report: Report = no_report) -> None:
         """Begin to remove a running manager, and return once etcd works without it.
@@ -386,6 +397,7 @@ class Cluster(Kubernetes):
         response = self.try_request("GET", "/db/info", auth=("server", password))
         if not response.status:
             return None
+        self._member_list_status = response.status
         if not response.ok:
             return {}
         members = response.json["members"]
@@ -420,6 +432,17 @@ def shared_client(kubeconfig: str) -> Cluster:
     timeout. With one client, `ops` and the program pay for each only once.
     """
     return Cluster(kubeconfig)
+
+
+def open_kubeconfig(file: Path, fix: str = "") -> Cluster:
+    """Return a client of the file's current context. Raises OpsError with this `fix`."""
+    options = ("--raw", "--minify", "--flatten", f"--kubeconfig={file}")
+    shown = run("kubectl", "config", "view", *options)
+    try:
+        return Cluster(shown.stdout)
+    except (LookupError, TypeError, ValueError, OSError):
+        what = f"{file} is missing, or is not a kubeconfig with a client certificate"
+        raise OpsError(what, fix) from None
 
 
 def _matching_or_empty(pattern: str, text: str) -> str:

@@ -30,7 +30,8 @@ def plain(text: str) -> str:
 
 def sanitize(text: str) -> str:
     """Remove terminal control characters from untrusted text, such as a pod's log."""
-    text = "".join(letter if letter.isprintable() else " " for letter in plain(text))
+    if not text.isprintable():  # This check is much faster, and a deploy saves many lines.
+        text = "".join(letter if letter.isprintable() else " " for letter in plain(text))
     return text.replace("<{%", "<{ %")  # Pulumi panics on an unknown color directive.
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
-from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodStatus
+from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodSpec, PodStatus
 from lightkube.models.meta_v1 import ObjectMeta
-from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Pod
 
@@ -134,8 +134,20 @@ def main_state(pod: Pod) -> ContainerState:
     return state_of(containers[0]) if containers else ContainerState()
 
 
-def replicas_of(workload: Deployment | CronJob) -> int:
+def replicas_of(workload: Deployment | ReplicaSet | CronJob) -> int:
     """Return the wanted number of pods. For a CronJob, 1 means that it is not suspended."""
     if isinstance(workload, CronJob):
         return int(not filled(workload.spec).suspend)
-    return filled(workload.spec).replicas or 0
+    return (workload.spec and workload.spec.replicas) or 0
+
+
+def pod_spec(item: Deployment | CronJob) -> PodSpec:
+    owner: Any = filled(item.spec).jobTemplate if isinstance(item, CronJob) else item
+    spec: PodSpec = owner.spec.template.spec
+    return spec
+
+
+def image_of(item: Deployment | CronJob) -> str:
+    """Return the image of the workload's own container, which has its name, or comes first."""
+    images = {part.name: str(part.image) for part in pod_spec(item).containers}
+    return images.get(name_of(item)) or next(iter(images.values()))

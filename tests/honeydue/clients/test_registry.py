@@ -11,7 +11,7 @@ import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients.registry import Credentials, may
+from honeydue.clients.registry import Credentials, RegistryError, may, pull_failure
 from honeydue.config.operation import Rebuild
 from honeydue.errors import OpsError
 from honeydue.release.history.store import STASH
@@ -159,3 +159,63 @@ def test_the_push_token_never_blocks_a_rebuild(
 ) -> None:
     rerun(monkeypatch, MISTYPED["honeydue:registry.token"], operation=Rebuild(), preview=True)
     assert any("rejects honeydue:registry.token" in text for text in warnings)
+
+
+def serve(monkeypatch: pytest.MonkeyPatch, registry: Callable[[Request], Response]) -> None:
+    network = FakeNetwork()
+    network.apps = dict.fromkeys(("registry.test", "login.test"), Request.application(registry))
+    network.apps["elsewhere.test"] = Request.application(lambda _: pytest.fail("another host"))
+    network.install(monkeypatch)
+
+
+@pytest.mark.parametrize("base", ["", "/v2/admin/api/tags/list", "https://elsewhere.test/v2/list"])
+def test_every_page_of_tags_is_read_from_the_registry_itself(
+    monkeypatch: pytest.MonkeyPatch, base: str
+) -> None:
+    def registry(request: Request) -> Response:
+        page = int(request.args.get("last", 0)) + 1
+        link = {"Link": f'<{base}?last={page}&n=1>; rel="next"'} if page < 3 else {}
+        return Response(json.dumps({"tags": [str(page)]}), headers=link)
+
+    serve(monkeypatch, registry)
+    assert CREDENTIALS.tags("admin/api") == ["1", "2", "3"]
+
+
+@pytest.mark.parametrize("status", [200, 404])
+def test_a_list_of_tags_that_repeats_or_loses_a_page_is_an_error(
+    monkeypatch: pytest.MonkeyPatch, status: int
+) -> None:
+    link = {"Link": '<?last=1>; rel="next"'}
+    serve(monkeypatch, lambda get: Response('{"tags": []}', status if get.args else 200, link))
+    with pytest.raises(RegistryError, match="incomplete"):
+        CREDENTIALS.tags("admin/api")
+
+
+def test_a_registry_that_allows_one_request_a_second_is_waited_for(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    waits: list[float] = []
+    served: set[int] = set()
+
+    def registry(request: Request) -> Response:
+        if (second := int(sum(waits))) in served:
+            return Response(status=429)
+        served.add(second)
+        if request.host == "login.test" or "Authorization" in request.headers:
+            return Response('{"token": "signed"}')
+        return Response(status=401, headers={"WWW-Authenticate": BEARER})
+
+    monkeypatch.setattr("time.sleep", waits.append)
+    serve(monkeypatch, registry)
+    assert pull_failure("registry.test/library/redis@sha256:1", None) == ""
+
+
+@pytest.mark.parametrize(("headers", "most"), [({}, 10), ({"Retry-After": "21600"}, 0)])
+def test_a_lasting_rate_limit_is_reported_within_the_timeout(
+    monkeypatch: pytest.MonkeyPatch, headers: dict[str, str], most: int
+) -> None:
+    waits: list[float] = []
+    monkeypatch.setattr("time.sleep", waits.append)
+    serve(monkeypatch, lambda _: Response(status=429, headers=headers))
+    assert "HTTP 429" in pull_failure("registry.test/library/redis@sha256:1", None)
+    assert sum(waits) <= most

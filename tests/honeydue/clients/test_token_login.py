@@ -118,7 +118,8 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
         credentials = replace(WRITER, token=token)
         assert (may(credentials, IMAGE, "read"), may(credentials, IMAGE, "write")) == expected
     images = [push(url, tag) for tag in ("aaaaaaa", "bbbbbbb", "ccccccc", "by-hand")]
-    prune_repository(WRITER, IMAGE, {"bbbbbbb"}, needed={images[2].rpartition("@")[2]})
+    unused = {image.rpartition("@")[2] for image in images if image != images[2]}
+    prune_repository(WRITER, IMAGE, {"aaaaaaa", "ccccccc"}, unused)
     assert list(map(replace(WRITER, token="pulls").has, images)) == [False, True, True, True]
     with pytest.raises(RegistryError, match="503"):
         replace(WRITER, token="outage").has(images[1])
@@ -137,6 +138,6 @@ def test_a_public_image_is_looked_up_without_another_registrys_token(url: str) -
 
 @pytest.mark.parametrize("deletes", [False])
 def test_a_registry_with_deletion_disabled_is_reported(url: str) -> None:
-    push(url, "aaaaaaa")
+    digest = push(url, "aaaaaaa").rpartition("@")[2]
     with pytest.raises(UnsupportedError):
-        prune_repository(WRITER, IMAGE, set(), needed=set())
+        prune_repository(WRITER, IMAGE, {"aaaaaaa"}, {digest})

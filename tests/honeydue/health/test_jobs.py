@@ -53,3 +53,15 @@ def test_a_run_counts_as_missed_after_a_delay_unless_the_job_is_suspended() -> N
     assert not job_problem(backup(last_run=1), [], DUE + timedelta(minutes=5))
     assert job_problem(backup(last_run=1), [], DUE + timedelta(minutes=15))
     assert not job_problem(backup(last_run=1, suspend=True), [], DUE + timedelta(minutes=15))
+
+
+@pytest.mark.parametrize("is_manual", [False, True])
+def test_a_deploy_does_not_hide_a_run_that_hangs(is_manual: bool) -> None:
+    cron_job = backup(last_run=4 if is_manual else 3)
+    deployed = DUE + timedelta(hours=1)
+    cron_job["metadata"]["managedFields"] = [{"manager": "pulumi", "time": deployed.isoformat()}]
+    problem = job_problem(cron_job, [job(3)], deployed + timedelta(minutes=1))
+    assert problem
+    assert "backup-3 has not finished" in problem.cause
+    assert not job_problem(cron_job, [job(0)], deployed + timedelta(minutes=1))
+    assert not job_problem(cron_job, [], deployed + timedelta(minutes=1)), "a new schedule"

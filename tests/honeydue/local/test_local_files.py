@@ -34,3 +34,17 @@ def test_only_logs_that_are_old_and_not_among_the_newest_hundred_are_deleted(
         os.utime(file, (modified, modified))
     save_file("prod.log", "")
     assert [file.name for file in files if not file.exists()] == deleted
+
+
+@pytest.mark.parametrize(("days", "size", "kept"), [(29, 1, 3), (31, 1, 0), (0, 60_000_000, 1)])
+def test_the_logs_of_pods_are_limited_in_age_and_in_total_size(
+    days: int, size: int, kept: int
+) -> None:
+    files = [local_folder() / f"{number}-prod-pods.log" for number in range(3)]
+    modified = time.time() - days * 24 * 3600
+    for file in files:
+        file.touch()
+        os.truncate(file, size)
+        os.utime(file, (modified, modified))
+    save_file("prod.log", "")
+    assert [file for file in files if file.exists()] == files[3 - kept :]

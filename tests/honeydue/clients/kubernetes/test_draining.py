@@ -146,5 +146,8 @@ def test_a_member_is_not_taken_for_removed_when_its_list_becomes_unreadable(
 def test_without_access_to_the_member_list_a_node_is_removed_with_its_object(status: int) -> None:
     cluster = StuckMember()
     cluster.status = status
-    cluster.remove("honeydue-2")
+    said: list[str] = []
+    cluster.require_quorum_without("honeydue-2", said.append, leaves=True)
+    cluster.remove("honeydue-2", said.append)
+    assert sum(f"etcd's member list returned {status}" in line for line in said) == 2
     assert "honeydue-2" not in cluster.nodes()

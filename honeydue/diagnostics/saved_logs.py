@@ -1,0 +1,166 @@
+"""Keeps the logs of replaced pods in files that only this user can read, with secrets masked."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import deque
+from collections.abc import Collection, Iterator
+from concurrent import futures
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+from typing import Final, Self
+from urllib.parse import urlencode
+
+from lightkube.resources.core_v1 import Event, Node, Pod
+
+from honeydue import health
+from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes, path
+from honeydue.clients.kubernetes.log_lines import Mask, masking
+from honeydue.clients.kubernetes.objects import (
+    container_statuses,
+    is_true,
+    label,
+    metadata,
+    name_of,
+    node_of,
+)
+from honeydue.config.hashing import content_hash
+from honeydue.config.models.services import PRE_DEPLOY
+from honeydue.local import threads
+from honeydue.local.local_files import POD_LOGS, local_folder, save_file
+from honeydue.local.waiting import Report
+
+LINES: Final = 5000
+CHARACTERS: Final = 1_000_000
+"""Each container's last LINES are saved, as far as they fit in this."""
+_OVERLAP: Final = 500  # lines, which cover the moment between reading a log and following it
+_IDLE: Final = 3600.0  # seconds; a quiet pod must not look like a lost connection
+_TITLE: Final = re.compile(r"container (\S+) of (\S+) \(.*\)(, before its last restart)?\n")
+_LINE: Final = re.compile(r"(?m)^(\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)) (.*)")
+
+
+@dataclass
+class Recording:
+    """Follows the logs of some pods in the background, and saves them after its block.
+
+    It only warns, because neither an unreadable log nor a full disk may keep a service down.
+    """
+
+    cluster: Kubernetes
+    stack: str
+    names: Collection[str]
+    """The workloads or nodes whose pods it follows."""
+    reason: str
+    warn: Report
+    file: Path | None = None
+    _sections: list[Collection[str]] = field(default_factory=list)
+
+    def __enter__(self) -> Self:
+        self._began = time.monotonic()
+        self._reading = threads.start(self._read_pods)
+        return self
+
+    def wait(self, seconds: float = 2) -> None:
+        """Wait until the pods may be deleted, but at most until this long after the start."""
+        futures.wait([self._reading], self._began + seconds - time.monotonic())
+
+    def __exit__(self, *_: object) -> None:
+        self.wait()
+        problem = self._reading.exception() if self._reading.done() else "a node is too slow"
+        try:
+            if texts := ["\n".join(lines)[-CHARACTERS:] + "\n" for lines in self._sections]:
+                self.file = save_file(_file_name(self.cluster, self.stack), "".join(texts))
+        except OSError as error:
+            problem = error
+        if problem:
+            self.warn(f"Some logs of the replaced pods could not be saved: {problem}")
+
+    def _read_pods(self) -> None:
+        if not self.names:
+            return
+        nodes = threads.start(partial(self.cluster.all, Node))
+        events = threads.start(partial(self.cluster.all, Event))
+        pods = threads.start(partial(self.cluster.all, Pod, with_ended=True))
+        mask = masking(self.cluster)
+        # A request for a log on an unreachable node would time out.
+        lost = {name_of(node) for node in nodes.result() if not is_true(node, "Ready")}
+        logs = []
+        for pod in sorted(pods.result(), key=name_of):
+            if node_of(pod) in lost or {label(pod), node_of(pod)}.isdisjoint(self.names):
+                continue
+            reason = [] if self._sections else self.reason.split("\n")
+            self._sections.append(list(map(mask, [*reason, *_describe(pod, events.result())])))
+            for status in container_statuses(pod):
+                title = f"--- container {prefix(pod, status.name)} of {label(pod)} ({status.image})"
+                read = partial(self._read, name_of(pod), mask, container=status.name)
+                if status.restartCount:
+                    logs.append(read(f"{title}, before its last restart", previous="true"))
+                logs.append(read(title))
+        futures.wait(logs)
+
+    def _read(self, pod: str, mask: Mask, title: str, **options: object) -> futures.Future[None]:
+        """Start to read a log. The future is done once the lines that it has now have arrived."""
+        options["timestamps"] = "true"
+        lines: deque[str] = deque(maxlen=LINES)
+        self._sections += [[title], lines]
+
+        def read() -> None:
+            log = self.cluster.log(pod, NAMESPACE, tailLines=LINES, **options)
+            lines.extend(map(mask, log.rstrip("\n").split("\n")))
+            if "previous" not in options:
+                threads.start(follow)
+
+        def follow() -> None:
+            known = set(lines)
+            query = urlencode({"follow": "true", "tailLines": _OVERLAP, **options})
+            for line in self.cluster.lines(f"{path(Pod, pod)}/log?{query}", silence=_IDLE):
+                if (text := mask(line.decode(errors="replace").rstrip("\n"))) not in known:
+                    lines.append(text)
+
+        return threads.start(read)
+
+
+def _describe(pod: Pod, events: Collection[Event]) -> Iterator[str]:
+    created = metadata(pod).creationTimestamp
+    yield f"=== pod {name_of(pod)}, created {created} {health.pod_failure(pod.to_dict())}"
+    yield "--- events"
+    for event in events:
+        if event.involvedObject.name == name_of(pod):
+            yield f"{event.lastTimestamp or event.eventTime} {event.reason}: {event.message}"
+
+
+def _file_name(cluster: Kubernetes, stack: str) -> str:
+    """Two projects can both have a stack `prod`, so the cluster's CA is a part of the name."""
+    ca = cluster.config["clusters"][0]["cluster"].get("certificate-authority-data", "")
+    return f"{content_hash({stack: ca})}-{stack}{POD_LOGS}"
+
+
+def services_of(workload: str) -> tuple[str, str]:
+    """Return the values of SERVICE for which `ops logs SERVICE` includes this workload's pods.
+
+    A service's `preDeploy` command, such as a migration, also matches that service's name.
+    """
+    return workload, workload.removesuffix(PRE_DEPLOY)
+
+
+def prefix(pod: Pod, container: str) -> str:
+    """Return the name that `ops logs` prints before a container's lines."""
+    is_main = container in services_of(label(pod)) or len(container_statuses(pod)) == 1
+    return name_of(pod) if is_main else f"{name_of(pod)}/{container}"
+
+
+def files(cluster: Kubernetes, stack: str) -> list[Path]:
+    """Return the stack's files, newest first. Raises OSError."""
+    return sorted(local_folder().glob(f"*-{_file_name(cluster, stack)}"), reverse=True)
+
+
+def read(file: Path, service: str, *, previous: bool) -> Iterator[list[tuple[datetime, str, str]]]:
+    """Yield each log of a service, or of all if that is "". A line is a time, prefix and text."""
+    for section in file.read_text(errors="replace").split("\n--- "):
+        title = _TITLE.match(section)
+        if title and service in ("", *services_of(title[2])) and (title[3] or not previous):
+            lines = _LINE.findall(section)
+            yield [(datetime.fromisoformat(at), title[1], text) for at, text in lines]
