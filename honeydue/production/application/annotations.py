@@ -30,13 +30,7 @@ def workload_annotations(spec: Mapping[str, Any], **declared: int) -> dict[str, 
     """Return a workload's annotations: `SPEC_HASH`, `DECLARED` and `pulumi.com/skipAwait`."""
     resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
     digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
-
-    def with_images(known: Any) -> str:
-        containers = known.get("template", known)["spec"]["containers"]
-        images = {container["name"]: container.get("image") for container in containers}
-        return json.dumps({**declared, "images": images})
-
-    return {**SKIP_AWAIT, SPEC_HASH: digest, DECLARED: resolved.apply(with_images)}
+    return {**SKIP_AWAIT, SPEC_HASH: digest, DECLARED: json.dumps(declared)}
 
 
 def revision_annotation(

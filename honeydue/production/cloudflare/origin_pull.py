@@ -7,9 +7,7 @@ from pathlib import Path
 from typing import Final
 
 _OVERRIDE: Final = Path(os.environ.get("HONEYDUE_ORIGIN_PULL_CA") or "-")
-ORIGIN_PULL_CA_URL: Final = (
-    "https://developers.cloudflare.com/ssl/static/authenticated_origin_pull_ca.pem"
-)
+# From https://developers.cloudflare.com/ssl/static/authenticated_origin_pull_ca.pem
 ORIGIN_PULL_CA: Final = (
     _OVERRIDE if _OVERRIDE.is_file() else Path(__file__).with_name("origin_pull_ca.pem")
 ).read_text()

@@ -22,6 +22,7 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
+from honeydue.diagnostics.saved_logs import Recording
 from honeydue.errors import NodeError, OpsError
 from honeydue.local.waiting import Report, no_report
 
@@ -126,7 +127,10 @@ class NodeRemoval:
         def say(line: str) -> None:
             pulumi.log.info(f"removing {name}: {line}", ephemeral=True)
 
-        remove_node(cluster, self._hetzner, name, say)
+        reason = "Saved by the removal of a node."
+        with Recording(cluster, pulumi.get_stack(), [name], reason, pulumi.log.warn) as logs:
+            logs.wait()
+            remove_node(cluster, self._hetzner, name, say)
         if server := self._hetzner.server(name):
             self._hetzner.protect(server, on=False)
         for family in ("ipv4", "ipv6"):

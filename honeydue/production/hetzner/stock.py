@@ -88,12 +88,18 @@ def how_to_order_another(
         if all_use_the_default and location == wanted.location:  # Later nodes then get it too.
             settings = {"honeydue:cluster.serverType": server_type}
         commands = [
-            suggest.pulumi(f"config set --path '{path}' {new}") for path, new in settings.items()
+            suggest.pulumi("config set --path", path, new) for path, new in settings.items()
         ]
         about = f"{offer.size}, {offer.price:.2f} a month"
         if location != wanted.location:
             about += ", new addresses"
         lines.append(f"{offer.placement} ({about}): {' && '.join(commands)}")
+    sold_in = sorted({placement.location for placement in availability(types)})
+    if not lines and wanted.location not in sold_in:
+        return (
+            f"Hetzner sells no server type in {wanted.location}, so choose another location for "
+            f"honeydue:cluster.location, and for any node that has its own: {', '.join(sold_in)}"
+        )
     if not lines:
         return "Hetzner lists no alternative now. If the order fails, rerun the command later"
     return NEXT_LINE.join(["to order another, set one of these, and rerun the command:", *lines])

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
+from subprocess import CalledProcessError
+from typing import Final
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import sanitize
@@ -11,7 +14,11 @@ from honeydue.config.changes import RELEASE, SERVICES, Config, value
 from honeydue.config.models.services import Service
 from honeydue.errors import OpsError
 from honeydue.local.git import fetch_command
+from honeydue.local.lost_commits import commits_beyond, lost_commits
 from honeydue.local.processes import run
+
+_LISTED: Final = 10
+_LONGEST_LINE: Final = 100  # characters
 
 
 class Checkout:
@@ -42,16 +49,23 @@ class Checkout:
             )
         return commit[:7]  # There is no checkout, but the registry may have the images.
 
-    def compare(self, old: str, new: str) -> str:
-        """Describe `new` relative to `old`, as in `3 commits newer than 237c6b8: <subject>`."""
-        counts = self._git("rev-list", "--count", "--left-right", f"{old}...{new}")
-        if not counts:
-            return f"released instead of {old}"
-        directions = zip(map(int, counts.split()), ("older", "newer"), strict=True)
-        distance = " and ".join(f"{_commits(n)} {direction}" for n, direction in directions if n)
-        return (
-            f"{distance} than {old}: {sanitize(self._git('log', '-1', '--format=%s', new) or '')}"
-        )
+    def added(self, running: str, commit: str) -> list[str]:
+        """Return `HASH SUBJECT` of the commits that `commit` adds, as far as git knows."""
+        try:
+            return commits_beyond(self.folder, commit, running)
+        except CalledProcessError:
+            return []
+
+    def lost(self, running: str, commit: str) -> list[str] | None:
+        """The same for the commits whose changes `commit` lacks. None if git cannot tell."""
+        if not (self.has(running) and self.has(commit)):
+            return None
+        if not self.has_commits_beyond(running, commit):
+            return []
+        try:
+            return lost_commits(self.folder, running, commit)
+        except CalledProcessError:  # In a shallow clone, they may have no common ancestor.
+            return None
 
     def has(self, commit: str) -> bool:
         return self._git("cat-file", "-e", f"{commit}^{{commit}}") is not None
@@ -60,16 +74,14 @@ class Checkout:
         """Return True if git has both commits, and `commit` is not an ancestor of `other`."""
         return bool(self._git("rev-list", "-1", f"{other}..{commit}"))
 
-    def head_after(self, commit: str) -> str:
-        """Return the short hash of HEAD if HEAD is ahead of `commit`, otherwise ""."""
-        if self.folder.is_dir() and self.has_commits_beyond("HEAD", commit):
-            return self.short("HEAD")
-        return ""
-
     def _git(self, *arguments: str) -> str | None:
         done = run("git", "-C", str(self.folder), *arguments)
         return None if done.returncode else str(done.stdout).strip()
 
 
-def _commits(count: int) -> str:
-    return "1 commit" if count == 1 else f"{count} commits"
+def listed(commits: Sequence[str]) -> list[str]:
+    """Return the lines that show the first of these commits, whose subjects are untrusted text."""
+    lines = [sanitize(commit)[:_LONGEST_LINE] for commit in commits[:_LISTED]]
+    if len(commits) > _LISTED:
+        lines.append(f"and {len(commits) - _LISTED} more")
+    return lines

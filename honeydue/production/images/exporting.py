@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shlex
 import tarfile
 from pathlib import Path
 from typing import Final
@@ -74,7 +75,8 @@ def fetch_from_lfs(app: str, name: str, file: Path) -> None:
     if hashlib.sha256(content).hexdigest() != pointer[1].decode():
         raise BuildError(
             f"{name} is stored in Git LFS, and the checkout {app} has only its pointer",
-            f"install git-lfs ({install('git-lfs')}), then: git -C {app} lfs fetch --all",
+            f"install git-lfs ({install('git-lfs')}), then: "
+            + shlex.join(["git", "-C", str(app), "lfs", "fetch", "--all"]),
             output,
         )
     file.write_bytes(content)

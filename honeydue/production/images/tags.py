@@ -34,6 +34,6 @@ def newest(tags: Iterable[str], commit: str, options_hash: str) -> str:
 
 
 def commit_of(tag: str) -> str:
-    """Return the commit in either kind of tag, or "" for a tag that the operator has chosen."""
-    match = _OURS.fullmatch(tag)
+    """Return the commit in either kind of tag, or in an image's. It is "" for any other tag."""
+    match = _OURS.fullmatch(tag.partition("@")[0].rpartition(":")[2])
     return match[1] if match else ""

@@ -9,6 +9,7 @@ import pytest
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.operation import Deploy, Operation, Rollback
 from honeydue.errors import NodeError
+from honeydue.production.kubernetes.provider import DECLARED_SPEC
 from tests.support.fake_cluster import node
 from tests.support.fake_pulumi import urn
 from tests.support.program import cluster_with, rerun, run
@@ -39,3 +40,5 @@ def test_a_rollback_keeps_the_values_of_an_old_traefik(
     recording = preview(monkeypatch, Rollback(revision=1), f"{version}+k3s1")
     (config,) = recording.all("HelmChartConfig")
     assert config.ignore_changes == ignored
+    has_the_new_values = DECLARED_SPEC in config.inputs["metadata"]["annotations"]
+    assert has_the_new_values != bool(ignored), "a repair would apply them as drift"

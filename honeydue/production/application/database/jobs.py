@@ -2,6 +2,9 @@
 
 Every night, `pg_dump` creates a backup and restic stores it in a bucket. Every Sunday, the newest
 backup is restored as a test. `ops database` runs the same jobs on demand.
+
+`other` is the name of the secret with another database's URL, or "" for the main database. Each has
+its own jobs and restic repository, so that none can block, lock or prune the backups of another.
 """
 
 from __future__ import annotations
@@ -14,6 +17,8 @@ from pulumi_kubernetes.batch import v1 as batch
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
+from honeydue.config.hashing import content_hash
+from honeydue.config.models import other_databases
 from honeydue.config.models.database import DatabaseBackups
 from honeydue.config.models.settings import Settings
 from honeydue.config.versions import DATABASE_IMAGES
@@ -48,15 +53,11 @@ class Database(pulumi.ComponentResource):
     """The backup CronJobs with their script and Secrets. Empty if backups are disabled."""
 
     def __init__(
-        self,
-        name: str,
-        namespace: Namespace,
-        credentials: JobSecrets,
-        opts: pulumi.ResourceOptions,
+        self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
         self.register_outputs({})
-        if not credentials:
+        if not settings.database.backups:
             return
         child = namespace.inside(self).merge(pulumi.ResourceOptions(depends_on=opts.depends_on))
 
@@ -69,15 +70,7 @@ class Database(pulumi.ComponentResource):
             data={SCRIPT.name: SCRIPT.read_text()},
             opts=child,
         )
-        for secret, variables in credentials.items():
-            core.Secret(
-                secret,
-                metadata=metadata(secret),
-                type="Opaque",
-                data={key: encoded(value) for key, value in variables.items()},
-                opts=child,
-            )
-        # The quota allows only one pod at a time to write to the backup repository, so any restic
+        # The quota allows only one pod at a time to write to the main repository, so any restic
         # lock that such a pod finds is stale.
         writers: core.ScopedResourceSelectorRequirementArgsDict = {
             "scope_name": "PriorityClass",
@@ -90,22 +83,46 @@ class Database(pulumi.ComponentResource):
             spec={"hard": {"pods": "1"}, "scope_selector": {"match_expressions": [writers]}},
             opts=child,
         )
-        for job, (schedule, steps) in JOBS.items():
-            spec = _cron_job(schedule, [_container(step) for step in steps])
-            batch.CronJob(job, metadata=metadata(job), spec=spec, opts=child)
+        for other in ("", *other_databases.backed_up(settings)):
+            for secret, variables in job_credentials(settings, other).items():
+                core.Secret(
+                    secret,
+                    metadata=metadata(secret),
+                    type="Opaque",
+                    data={key: encoded(value) for key, value in variables.items()},
+                    opts=child,
+                )
+            for job, (schedule, steps) in JOBS.items():
+                batch.CronJob(
+                    f"{job}.{other}" if other else job,  # `ops status` reads this name.
+                    metadata=metadata(object_name(job, other)),
+                    spec=_cron_job(schedule, steps, other),
+                    opts=child,
+                )
 
 
-def job_credentials(settings: Settings) -> JobSecrets:
+def object_name(name: str, other: str) -> str:
+    """Return the Kubernetes name of a database's CronJob or Secret. It may have 52 characters."""
+    if not other:
+        return name
+    return f"{name}-{other.lower().replace('_', '-')[:20]}-{content_hash({'of': other})[:6]}"
+
+
+def job_credentials(settings: Settings, other: str = "") -> JobSecrets:
     """Return the backup jobs' Secrets. Empty unless honeydue:database.backups is set."""
     backups = settings.database.backups
     if not backups:
         return {}
-    bucket = restic_variables(backups, settings.cluster_identifier)
-    return {"database-login": libpq_variables(settings), "database-bucket": bucket}
+    bucket = restic_variables(backups, settings.cluster_identifier, other)
+    return {
+        object_name("database-login", other): libpq_variables(settings, other),
+        object_name("database-bucket", other): bucket,
+    }
 
 
-def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
-    """Return the environment variables that point restic to `folder` in the backup bucket."""
+def restic_variables(backups: DatabaseBackups, cluster: str, other: str = "") -> dict[str, str]:
+    """Return the environment variables that point restic to a database's folder in the bucket."""
+    folder = f"{cluster}.{other}" if other else cluster
     return {
         "RESTIC_REPOSITORY": f"s3:https://{backups.endpoint}/{backups.bucket}/{folder}",
         "RESTIC_PASSWORD": backups.password.get_secret_value(),
@@ -115,39 +132,41 @@ def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
     }
 
 
-def libpq_variables(settings: Settings) -> dict[str, str]:
+def libpq_variables(settings: Settings, other: str = "") -> dict[str, str]:
     """Return the environment variables for a direct (unpooled) database connection.
 
     Raises KeyError if no database is configured.
     """
-    database = settings.direct_connection
+    database = other_databases.connection(settings, other)
+    ca = database.get("ca") if other else settings.database.ca
     backups = settings.database.backups
-    # The PostgreSQL image includes the public CAs. Omit them for `require`, because libpq verifies
-    # the server certificate whenever a CA file is set.
-    public = "/etc/ssl/certs/ca-certificates.crt" if database["sslMode"] != "require" else ""
+    # The PostgreSQL image includes the public CAs. Omit them for a mode such as `require`, because
+    # libpq verifies the server certificate whenever a CA file is set.
+    public = "/etc/ssl/certs/ca-certificates.crt" if "verify" in database["sslMode"] else ""
     return {
         "PGHOST": database["host"],
         "PGPORT": database["port"],
         "PGDATABASE": database["name"],
-        "DATABASE": settings.database_address,  # as the application and the history know it
+        "DATABASE": other or settings.database_address,  # as the history knows it
         "PGUSER": database["user"],
         "PGPASSWORD": database["password"],
         "PGSSLMODE": database["sslMode"],
-        "PGSSLROOTCERT": "ca.pem" if settings.database.ca else public,
+        "PGSSLROOTCERT": "ca.pem" if ca else public,
         "PGCONNECT_TIMEOUT": "10",
-        "CA": settings.database.ca or "",
+        "CA": ca or "",
         "SESSION_POOLER": "true" if backups and backups.session_pooler else "",
         "LOCK_SECONDS": str(backups.lock_seconds if backups else 0),
     }
 
 
-def _container(step: str) -> core.ContainerArgsDict:
+def _container(step: str, other: str) -> core.ContainerArgsDict:
     image, secret = STEPS[step]
+    variables = {"HOME": "/tmp", "OTHER": other}
     container: core.ContainerArgsDict = {
         "name": step,
         "image": DATABASE_IMAGES[image],
         "command": ["sh", f"/files/{SCRIPT.name}", step],
-        "env": [{"name": "HOME", "value": "/tmp"}],
+        "env": [{"name": name, "value": value} for name, value in variables.items() if value],
         "resources": manifests.resources(cpu="100m", memory="512Mi"),
         "security_context": manifests.container_security(),
         "volume_mounts": [
@@ -156,11 +175,12 @@ def _container(step: str) -> core.ContainerArgsDict:
         ],
     }
     if secret:
-        container["env_from"] = [{"secret_ref": {"name": secret}}]
+        container["env_from"] = [{"secret_ref": {"name": object_name(secret, other)}}]
     return container
 
 
-def _cron_job(schedule: str, containers: list[core.ContainerArgsDict]) -> batch.CronJobSpecArgsDict:
+def _cron_job(schedule: str, steps: tuple[str, ...], other: str) -> batch.CronJobSpecArgsDict:
+    containers = [_container(step, other) for step in steps]
     pod: core.PodSpecArgsDict = {
         "restart_policy": "Never",
         "automount_service_account_token": False,
@@ -173,6 +193,8 @@ def _cron_job(schedule: str, containers: list[core.ContainerArgsDict]) -> batch.
             {"name": "files", "config_map": {"name": "database-files"}},
         ],
     }
+    if other and schedule:  # It is then outside the quota, and the main backup can preempt it.
+        del pod["priority_class_name"]
     template: core.PodTemplateSpecArgsDict = {"metadata": {"labels": labels(DATABASE)}, "spec": pod}
     return {
         "schedule": schedule or "0 0 1 1 *",

@@ -2,7 +2,53 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/declared: '{"replicas": 3, "images": {"api": "gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}}'
+    honeydue.com/declared: '{"replicas": 3}'
+    honeydue.com/declared-spec: '{"replicas": 3, "revision_history_limit": 10, "progress_deadline_seconds":
+      840, "min_ready_seconds": 5, "selector": {"match_labels": {"app.kubernetes.io/name":
+      "api"}}, "strategy": {"type": "RollingUpdate", "rolling_update": {"max_unavailable":
+      0, "max_surge": 1}}, "template": {"metadata": {"labels": {"app.kubernetes.io/name":
+      "api", "app.kubernetes.io/part-of": "honeydue", "app.kubernetes.io/managed-by":
+      "pulumi"}, "annotations": {"kubectl.kubernetes.io/default-container": "api"}},
+      "spec": {"automount_service_account_token": false, "enable_service_links": false,
+      "image_pull_secrets": [{"name": "gitea-credentials"}], "priority_class_name":
+      "honeydue-serving", "termination_grace_period_seconds": 660, "security_context":
+      {"run_as_non_root": true, "run_as_user": 1000, "run_as_group": 1000, "fs_group":
+      1000, "seccomp_profile": {"type": "RuntimeDefault"}}, "containers": [{"name":
+      "api", "image": "gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+      "image_pull_policy": "IfNotPresent", "resources": {"requests": {"cpu": "250m",
+      "memory": "512Mi"}, "limits": {"memory": "512Mi"}}, "security_context": {"allow_privilege_escalation":
+      false, "capabilities": {"drop": ["ALL"]}, "read_only_root_filesystem": true},
+      "volume_mounts": [{"name": "tmp", "mount_path": "/tmp"}], "env_from": [{"config_map_ref":
+      {"name": "honeydue-config-api-b98608ba48"}}, {"secret_ref": {"name": "honeydue-secrets-4d111667c0"}}],
+      "env": [{"name": "PORT", "value": "8000"}], "ports": [{"name": "http", "container_port":
+      8000, "protocol": "TCP"}], "startup_probe": {"http_get": {"path": "/api/health/",
+      "port": "http", "http_headers": [{"name": "Host", "value": "api.myhoneydue.com"},
+      {"name": "X-Forwarded-Proto", "value": "https"}]}, "timeout_seconds": 3, "period_seconds":
+      5, "failure_threshold": 96}, "readiness_probe": {"http_get": {"path": "/api/health/",
+      "port": "http", "http_headers": [{"name": "Host", "value": "api.myhoneydue.com"},
+      {"name": "X-Forwarded-Proto", "value": "https"}]}, "timeout_seconds": 3, "period_seconds":
+      5, "failure_threshold": 3}, "liveness_probe": {"tcp_socket": {"port": "http"},
+      "timeout_seconds": 3, "period_seconds": 10, "failure_threshold": 6}, "lifecycle":
+      {"pre_stop": {"sleep": {"seconds": 10}}}}], "volumes": [{"name": "tmp", "empty_dir":
+      {"size_limit": "5Gi"}}], "init_containers": [{"name": "wait-for-calls", "image":
+      "public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e",
+      "image_pull_policy": "IfNotPresent", "command": ["sh", "-c", "# Waits until
+      each HOST:PORT takes connections, for at most TIMEOUT seconds in all.\nend=$(($(date
+      +%s) + TIMEOUT))\nfor callee; do\n  passed=0\n  while [ $passed -lt 12 ]; do
+      # Each node learns of a new pod by itself.\n    if timeout 2 nc \"${callee%:*}\"
+      \"${callee#*:}\" -e true 2> /dev/null; then\n      passed=$((passed + 1))\n    elif
+      [ \"$(date +%s)\" -lt $end ]; then\n      passed=0\n      sleep 0.2\n    else\n      echo
+      \"${callee%:*} takes no connection. This pod starts all the same.\"\n      break\n    fi\n  done\ndone\n",
+      "sh", "redis:6379"], "env": [{"name": "TIMEOUT", "value": "20"}], "resources":
+      {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "32Mi"}},
+      "security_context": {"allow_privilege_escalation": false, "capabilities": {"drop":
+      ["ALL"]}, "read_only_root_filesystem": true}}], "tolerations": [{"key": "node.kubernetes.io/not-ready",
+      "operator": "Exists", "effect": "NoExecute", "toleration_seconds": 5}, {"key":
+      "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute",
+      "toleration_seconds": 5}], "topology_spread_constraints": [{"max_skew": 1, "topology_key":
+      "kubernetes.io/hostname", "when_unsatisfiable": "DoNotSchedule", "node_taints_policy":
+      "Honor", "label_selector": {"match_labels": {"app.kubernetes.io/name": "api"}},
+      "match_label_keys": ["pod-template-hash"]}]}}}'
     honeydue.com/image-tag: 237c6b8
     honeydue.com/revision: '1'
     honeydue.com/spec-hash: 7e6ae94a27

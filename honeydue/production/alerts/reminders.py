@@ -1,0 +1,76 @@
+"""What `ops status` and the warning alert ask for after a move. None of it blocks a deploy."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from datetime import date, timedelta
+from typing import Final
+
+from honeydue import suggest
+from honeydue.clients.cloudflare import Record, zone_of
+from honeydue.clients.pulumi.state import State
+from honeydue.config import stacks
+from honeydue.config.changes import Config, value
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models import services
+from honeydue.config.models.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.health import Problem
+from honeydue.health.expiry import Reminder
+from honeydue.health.records import is_ours
+from honeydue.production.cloudflare.check_zone import Owner, other_hosts
+
+ANNOTATION: Final = "honeydue.com/reminders"
+"""The heartbeat's annotation, from which a run without Cloudflare takes the last reminders."""
+CLEAN_UP_AFTER: Final = timedelta(weeks=2)
+
+
+def of_the_zone(
+    config: Config, shell: suggest.Shell, stack: str, read: Callable[[], Sequence[Record]]
+) -> list[Reminder]:
+    """Return the reminders. It calls `read` only if there can be any, which raises OpsError."""
+    is_moving = value(config, "honeydue:move")
+    if not is_moving and value(config, "honeydue:dns.ssl") != "flexible":
+        return []
+    records, hosts = read(), services.hosts(read_services(stack, config).values())
+    deploy = shell.command("ops", "deploy --settings-only")
+    if is_moving:  # The move has renamed our records, and only DNS records its progress.
+        renamed = [
+            record.modified_on for record in records if is_ours(record) and record.name in hosts
+        ]
+        if not renamed:
+            return []
+        moved = min(renamed).date()
+        cause = (
+            f"the users moved on {moved}. Until the clean-up, the zone keeps the old cluster's "
+            "SSL mode, which may not encrypt, and no image is deleted"
+        )
+        remove = shell.command("pulumi", "config rm honeydue:move")
+        fix = f"delete the old servers and their DNS records, then: {remove} && {deploy}"
+        return [(str(moved + CLEAN_UP_AFTER), Problem("the move", "not cleaned up", cause, fix))]
+    own = Owner(value(config, "honeydue:cluster.name") or stacks.cluster(stack), stack)
+    if not hosts or other_hosts(records, own, hosts, value(config, "honeydue:dns.zone")):
+        return []
+    cause = "honeydue:dns.ssl is flexible, so passwords cross the internet unencrypted. "
+    cause += "No other host in the zone needs that mode"
+    edits = ["config set --path honeydue:dns.ssl strict"]
+    if value(config, "honeydue:dns.manageZone") in (False, "false"):
+        edits.append("config rm --path honeydue:dns.manageZone")
+    fix = " && ".join([*(shell.command("pulumi", edit) for edit in edits), deploy])
+    return [(str(date.min), Problem("the zone", "not encrypted", cause, fix))]
+
+
+def for_the_heartbeat(settings: Settings, previous: State, *, is_offline: bool) -> list[Reminder]:
+    """Return the reminders, or else the deployed ones. The pod itself cannot read the zone."""
+    if settings.alerts and not is_offline:
+        with suppress(OpsError):
+            shell, stack = suggest.Shell(settings.stack), settings.stack
+            return of_the_zone(
+                settings.config, shell, stack, lambda: zone_of(settings, optional=True).records()
+            )
+    for deployment in previous.of_type(":Deployment"):
+        if stored := deployment.get("metadata", {}).get("annotations", {}).get(ANNOTATION):
+            return list(json.loads(stored))
+    return []

@@ -1,0 +1,135 @@
+"""Which other databases the settings have, and what the program declares for them."""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode
+from typing import Final
+
+import pytest
+
+from honeydue.clients.kubernetes.client import NAME
+from honeydue.production.application.database.jobs import job_credentials, libpq_variables
+from tests.support import sample
+from tests.support.declared import declared, selects
+from tests.support.sample import EVERYTHING, both, config
+
+URL: Final = "postgres://kratos:its-password@id.vendor.net:25060/accounts?max_conns=20"
+LISTED: Final = config("database.others", {"DSN": True})
+
+
+def dsn(url: str = URL, name: str = "DSN") -> sample.Change:
+    return config(f"secrets.{name}", url)
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        URL,
+        "postgresql+asyncpg://app:its-password@db.vendor.net/second",
+        "jdbc:postgresql://id.vendor.net/honeydue?user=app&password=its-password",
+        f"version: v1.3.1\ndsn: '{URL}'\n",
+        "postgres://app:its-password/#@id.vendor.net/accounts",
+    ],
+)
+def test_another_database_must_be_backed_up_or_excluded(url: str) -> None:
+    (problem,) = sample.problems(EVERYTHING, dsn(url))
+    assert problem.setting == "honeydue:database.others.DSN"
+    assert "--path honeydue:database.others.DSN true" in problem.fix
+    assert "its-password" not in str(problem)
+    assert not sample.problems(EVERYTHING, dsn(url), config("database.others", {"DSN": False}))
+    assert not sample.problems(dsn(url), config("database.backups", False))
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgres://app:x@DB.vendor.net/honeydue",
+        "postgres://app:x@direct.vendor.net:5433/honeydue?sslmode=require",
+        URL.replace("kratos:", "reader:"),
+        "mysql://app:x@db.vendor.net/shop",
+    ],
+)
+def test_a_database_that_is_already_backed_up_needs_no_entry(url: str) -> None:
+    direct = config("database.directHost", "direct.vendor.net:5433")
+    assert not sample.problems(EVERYTHING, direct, dsn(), LISTED, dsn(url, "SECOND"))
+
+
+@pytest.mark.parametrize(
+    "url", ["host=db user=app", "postgres://app:a/b@db/id", "postgres://db/id"]
+)
+def test_an_unusable_url_is_refused_in_a_file_but_blocks_no_rollback(url: str) -> None:
+    (problem,) = sample.problems(EVERYTHING, dsn(url), LISTED)
+    assert (problem.setting, "percent-encoded" in problem.cause) == ("honeydue:secrets.DSN", True)
+    assert sample.settings(EVERYTHING, dsn(url), LISTED)
+
+
+def test_a_release_without_the_listed_secret_is_valid_and_has_only_the_main_jobs() -> None:
+    assert not sample.problems(EVERYTHING, LISTED)
+    assert len(declared(LISTED).all("CronJob")) == 3
+
+
+@pytest.mark.parametrize(
+    ("url", "expected"),
+    [
+        (URL, {"PGHOST": "id.vendor.net", "PGPORT": "25060", "PGSSLMODE": "require", "CA": ""}),
+        ("postgres://a%40b:p%2F+%23@h/My%20Db\n", {"PGPASSWORD": "p/+#", "PGDATABASE": "My Db"}),
+        ("postgres://a:b@h/d?sslmode=prefer", {"PGSSLROOTCERT": "", "PGPORT": "5432"}),
+        ("postgres://a:b@h/d?sslmode=verify-ca&sslrootcert=/ca", {"PGSSLROOTCERT": "ca.pem"}),
+        ("postgres://a:b@db.vendor.net/d", {"PGHOST": "direct.net", "PGSSLROOTCERT": "ca.pem"}),
+    ],
+)
+def test_the_login_comes_from_the_url(url: str, expected: dict[str, str]) -> None:
+    main = both(
+        config("database.directHost", "direct.net"), config("database.ca", sample.certificate())
+    )
+    settings = sample.settings(EVERYTHING, main, dsn(url), LISTED)
+    assert expected.items() <= libpq_variables(settings, "DSN").items()
+
+
+def test_each_database_has_its_own_jobs_login_and_repository() -> None:
+    """The quota would let a hanging backup of another database block the main one, and a deploy."""
+    recording = declared(dsn(), LISTED)
+    secrets = {item.inputs["metadata"]["name"]: item for item in recording.all("Secret")}
+    jobs = {job.name: job.inputs["spec"] for job in recording.all("CronJob")}
+    assert len(jobs) == 6
+    for job in declared().all("CronJob"):
+        assert jobs[job.name] == job.inputs["spec"]
+    template = jobs["database-backup.DSN"]["jobTemplate"]["spec"]["template"]
+    pod = template["spec"]
+    given = {
+        key: b64decode(text).decode()
+        for container in (*pod["initContainers"], *pod["containers"])
+        for key, text in secrets[container["envFrom"][0]["secretRef"]["name"]]
+        .inputs["data"]
+        .items()
+    }
+    assert given["PGDATABASE"] == "accounts"
+    assert given["RESTIC_REPOSITORY"] == "s3:https://s3.vendor.net/database/honeydue-prod.DSN"
+    assert "priorityClassName" not in pod
+    assert {"name": "OTHER", "value": "DSN"} in pod["containers"][0]["env"]
+
+    label = template["metadata"]["labels"][NAME]
+    rules = [
+        rule
+        for policy in recording.all("NetworkPolicy")
+        if selects(policy.inputs["spec"]["podSelector"], label)
+        for rule in policy.inputs["spec"].get("egress", ())
+    ]
+    assert [rule["to"][0]["ipBlock"]["cidr"] for rule in rules if "ports" not in rule] == [
+        "0.0.0.0/0"
+    ]
+
+
+def test_similar_and_long_names_get_distinct_and_valid_objects() -> None:
+    names = ["dsn", "DSN", "BACKUP", "_X_", "A" * 70, "A" * 71]
+    listed = config("database.others", dict.fromkeys(names, True))
+    settings = sample.settings(EVERYTHING, listed, *(dsn(name=name) for name in names))
+    objects = [secret for name in names for secret in job_credentials(settings, name)]
+    assert len(set(objects)) == 12
+    assert all(re.fullmatch("[a-z][a-z0-9-]{1,49}[a-z0-9]", name) for name in objects)
+
+
+def test_a_url_without_the_main_databases_variables_gets_their_error() -> None:
+    problems = sample.problems(EVERYTHING, dsn(), sample.env("DB_HOST", sample.GONE))
+    assert "honeydue:environment.DB_HOST" in [problem.setting for problem in problems]
