@@ -6,7 +6,6 @@ one, and Redis may still refer to the old data.
 
 from __future__ import annotations
 
-import shlex
 from enum import IntEnum
 
 from pydantic import Field
@@ -52,7 +51,7 @@ class Switch(Stored):
     def command(self) -> str:
         return suggest.ops(
             "database switch",
-            shlex.quote(sanitize(self.restored)) if self.restored else "",
+            sanitize(self.restored),
             to=str(self.revision),
             code_only=self.code_only,
             keep_redis=self.keep_redis,

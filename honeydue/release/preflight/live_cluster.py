@@ -16,6 +16,7 @@ from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
 from honeydue.release.history.history import History
+from honeydue.release.history.store import read_history
 from honeydue.release.planning.inputs import ProductionState
 from honeydue.release.workloads import rollout
 
@@ -27,29 +28,29 @@ def cluster_of(previous: State) -> Cluster | None:
     return None
 
 
-def read_production(
-    state: State, history: History, seen: ProductionState | None
-) -> ProductionState:
-    """Compare the live cluster with Pulumi's state, unless `ops` has already `seen` it.
+def production_before_run(state: State, seen: ProductionState | None) -> ProductionState:
+    """Return what `ops` has already `seen` of production, or else read it.
 
     Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
     """
-    if not (cluster := cluster_of(state)):
-        return ProductionState(state, history)
+    cluster, history = cluster_of(state), read_history(state.resources)
     try:
-        if not operation.is_set(operation.IGNORE_LOCK):
+        if cluster and not operation.is_set(operation.IGNORE_LOCK):
             _respect_lock(cluster)
-        if seen and seen.includes_the_cluster:
+    except UnreachableError as error:
+        production = ProductionState(state, history, connection_error=error.what)
+    else:
+        if cluster and seen and seen.includes_the_cluster:
             history = history.with_newest_in_cluster(seen.history.newest_in_cluster)
             return replace(seen, pulumi=state, history=history)
-        return ProductionState.read(cluster, state, history)
-    except UnreachableError as error:
+        production = ProductionState.of(cluster, state, history)
+    if production.connection_error:
         pulumi.log.warn(
-            f"could not compare the cluster with the Pulumi state: {error.what}\n"
+            f"could not compare the cluster with the Pulumi state: {production.connection_error}\n"
             f"  fix: if this machine has a new IP address: {suggest.ops('allow-ip')}; otherwise: "
             f"{suggest.ops('status')}"
         )
-        return ProductionState(state, history, was_unreachable=True)
+    return production
 
 
 def require_current_state(cluster: Cluster, history: History) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -15,18 +15,18 @@ from honeydue.clients.pulumi.cli import warn_of_a_newer_cli
 from honeydue.clients.pulumi.internals import all_config, hide_abandoned_program
 from honeydue.clients.pulumi.state import State
 from honeydue.config import overrides, stacks
+from honeydue.config.changes import Config
 from honeydue.config.loading import parsing, stack_file
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation
 from honeydue.production.hetzner.server_plan import ServerPlan, plan_servers, require_usable_cluster
 from honeydue.release.history.origin import Origin
-from honeydue.release.history.store import read_history
 from honeydue.release.planning.inputs import ProductionState, StackFile
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.planners import make_plan
 from honeydue.release.preflight import hosts, move_state, registry_tokens
-from honeydue.release.preflight.live_cluster import cluster_of, read_production
+from honeydue.release.preflight.live_cluster import cluster_of, production_before_run
 from honeydue.release.preflight.replacement import refuse_a_rename, refuse_a_taint
 from honeydue.release.workloads import rollout
 
@@ -81,20 +81,17 @@ def prepare(request: RunRequest) -> Preflight:
     overrides.refuse_for_a_real_stack(stack)
 
     previous = request.state or state.read()
-    refuse_a_taint(previous.resources)
-    production = read_production(previous, read_history(previous.resources), request.seen)
-    file = StackFile(
-        stack=stack,
-        project=project,
-        origin=Origin.of(project),
-        written=stack_file.written(_file_of(stack)),
+    production = production_before_run(previous, request.seen)
+    plan = checked_plan(
+        production,
+        request.operation,
+        stack,
+        project,
         decrypt=lambda: parsing.decoded(all_config()),
         validate=load_settings,
     )
-    plan = make_plan(production, file, request.operation)
 
     settings = plan.settings
-    refuse_a_rename(previous.resources, stack, settings.config)
     servers = plan_servers(
         settings.cluster,
         previous,
@@ -113,6 +110,31 @@ def prepare(request: RunRequest) -> Preflight:
     return preflight
 
 
+def checked_plan(
+    production: ProductionState,
+    operation: Operation,
+    stack: str,
+    project: Path,
+    *,
+    decrypt: Callable[[], Config],
+    validate: Callable[[Sequence[Config]], Settings],
+) -> Plan:
+    """Return the plan that `ops` shows, and the program carries out. Raises OpsError."""
+    resources = production.pulumi.resources
+    refuse_a_taint(resources)
+    file = StackFile(
+        stack=stack,
+        project=project,
+        origin=Origin.of(project),
+        written=stack_file.written(project / _file_of(stack)),
+        decrypt=decrypt,
+        validate=validate,
+    )
+    plan = make_plan(production, file, operation)
+    refuse_a_rename(resources, stack, plan.settings.config)
+    return move_state.with_any_danger(plan, production.pulumi, project)
+
+
 def _name_the_stack_in_advice(stack: str) -> None:
     """Include this stack's name in suggested commands, unless it is the only stack.
 
@@ -129,12 +151,12 @@ def _file_of(stack: str) -> Path:
     return Path(f"Pulumi.{stack}.yaml")
 
 
-def load_settings() -> Settings:
+def load_settings(in_use: Sequence[Config] = ()) -> Settings:
     """Load and validate the current stack's settings. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     try:
         # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
-        return stack_file.validate(stack, all_config(), _file_of(stack))
+        return stack_file.validate(stack, all_config(), _file_of(stack), in_use)
     except SettingsError as error:
         problem = str(error)
     # Raise outside the except block, because a chained exception could print secret values.

@@ -5,7 +5,6 @@ Otherwise a mistake would show only later: in the next build, or when a new node
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 
 import pulumi
@@ -53,7 +52,7 @@ def _is_rejected(setting: str, is_allowed: bool | None) -> bool:
 
 
 def _rejection(credentials: registry.Credentials, setting: str, purpose: str) -> OpsError:
-    command = suggest.pulumi(f"config set --secret --path {shlex.quote(setting)}")
+    command = suggest.pulumi("config set --secret --path", setting)
     return OpsError(
         f"{credentials.server} rejects {setting}",
         f"set a token with which {credentials.username} may {purpose}: {command}",

@@ -36,6 +36,7 @@ from honeydue.config.models import order
 from honeydue.config.models.services import RESERVED, RUN, Service, Services
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until
+from honeydue.production.kubernetes.manifests import DATABASE
 from honeydue.release.workloads import rollout
 
 JOB_SECONDS: Final = 600
@@ -47,6 +48,11 @@ OURS: Final[LabelSelector] = {
 _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
 
 
+def is_a_service(workload: Deployment | CronJob) -> bool:
+    """Return False for Redis, and for the backup jobs of any database."""
+    return name_of(workload) not in RESERVED and label(workload) != DATABASE
+
+
 def predecessors(cluster: Cluster, service: Service, declared: Services) -> list[str]:
     """Return the names of the workloads that may be `service` under a previous name.
 
@@ -55,17 +61,17 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
     zero is a candidate. There are none if `service` already runs under its current name.
     """
     if service.schedule:
-        cron_jobs = cluster.all(CronJob, labels=OURS)
+        cron_jobs = filter(is_a_service, cluster.all(CronJob, labels=OURS))
         running = {name_of(job) for job in cron_jobs if not filled(job.spec).suspend}
         replaceable = running
     else:
-        deployments = cluster.all(Deployment, labels=OURS)
+        deployments = list(filter(is_a_service, cluster.all(Deployment, labels=OURS)))
         running = {name_of(item) for item in deployments if filled(item.spec).replicas}
         replaceable = {name_of(item) for item in deployments if rollout.is_singleton(item)}
     if service.name in running or service.suspend:
         return []
     kept = {other.name for other in declared.values() if other.replicas}
-    return sorted(replaceable - kept - set(RESERVED))
+    return sorted(replaceable - kept)
 
 
 def stop_predecessors(

@@ -8,6 +8,7 @@ from typing import Any
 import pulumi
 import pytest
 from pulumi_kubernetes.apps import v1 as apps
+from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients.pulumi.internals import Declaration, amend_all
 from honeydue.production.stages import Stages
@@ -31,6 +32,18 @@ def test_a_stopped_worker_stays_stopped_unless_the_run_deploys(
             apps.Deployment(name, spec={"selector": {}, "template": {}})
 
     assert {item.name for item in record(program) if item.ignore_changes == ("*",)} == frozen
+
+
+@pytest.mark.parametrize("is_refreshed", [True, False])
+def test_a_refresh_does_not_let_an_update_revert_a_manual_change(is_refreshed: bool) -> None:
+    urn = "urn:pulumi:prod::honeydue::kubernetes:core/v1:Service::api"
+    drift = replace(scaled("api", 0), kind="Service", urn=urn, is_refreshed=is_refreshed)
+
+    def program() -> None:
+        Resources(replace(after({}), drifts=(drift,)).plan(FIRST), Stages())
+        core.Service("api")
+
+    assert (record(program).named("api").ignore_changes == ("*",)) == is_refreshed
 
 
 @pytest.mark.parametrize("is_updated", [True, False])

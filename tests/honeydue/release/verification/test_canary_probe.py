@@ -111,3 +111,24 @@ def test_two_paths_behind_a_rate_limit_fail_only_if_a_request_does(
     trial = Trial(baseline=Baseline(), since=NOW, share=1 / 2)
     failures = [probe.step(replace(trial, seconds=2 * step), new, old) for step in range(16)]
     assert (any(failures), len(probe.served)) == (hangs, served)
+
+
+def test_a_redirect_to_another_host_of_the_service_is_judged_by_that_host(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    main = "https://api.honeydue.test/version"
+
+    def respond(_: object, request: httpx.Request) -> httpx.Response:
+        is_www = request.headers["host"].startswith("www")
+        return httpx.Response(301 if is_www else 200, headers={"Location": main})
+
+    respond_with(monkeypatch, lambda _: 200)
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond)
+    www = UrlCheck("api", main.replace("api", "www"), is_required=True)
+    probe = CanaryProbe([replace(www, mirrors={"api.honeydue.test": main})], {})
+    (check,) = probe.pending.values()
+    trial = Trial(baseline=Baseline(), since=NOW, share=1 / 4)
+    probe.step(trial, [], [])
+    logged = [replace(OK, status=status, mark=check.mark) for status in (301, 200) * 15]
+    assert not probe.step(replace(trial, seconds=60), logged, [])
+    assert probe.served == ["/version"]

@@ -1,0 +1,59 @@
+"""Decides which services of a run wait for which."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from honeydue.config.changes import ENCRYPTED
+from honeydue.config.models import order
+from honeydue.config.models.services import Services
+from honeydue.release.history.history import History
+from honeydue.release.history.revision import Revision
+from honeydue.release.planning.diff import Diff
+
+
+def rollout_order(
+    services: Services,
+    *,
+    first: Collection[str] = (),
+    last: Collection[str] = (),
+    frees_workers: bool = False,
+) -> order.Graph:
+    """Sort the services by their calls. The `first` wait for no other.
+
+    In a tie, public services come later because they wait longer, and the `last` after those.
+    With `frees_workers`, a service that needs no public or primary one waits only for its calls.
+    """
+    workers = order.workers(services) if frees_workers else {}
+    graph = order.predecessors(services)
+    graph |= {name: graph[name] & called for name, called in workers.items()}
+    public = {name for name, service in services.items() if service.hosts}
+
+    def position(name: str) -> tuple[int, ...]:
+        return name not in first, len(graph[name]), name in workers, name in public, name in last
+
+    return {name: set() if name in first else graph[name] for name in sorted(graph, key=position)}
+
+
+def is_a_plain_rollback(diff: Diff, source: Revision) -> bool:
+    """Return True if nothing suggests that the primary service could fail with this release."""
+    if diff.is_switching or diff.changes_the_database or diff.changes_access:
+        return False
+    if any(path.startswith(ENCRYPTED) for path in diff.changes):
+        return False
+    if any(run.migrations for run in diff.history.revisions if run.number > source.number):
+        return False
+    return not _has_newer_code(diff.history, source)
+
+
+def _has_newer_code(history: History, source: Revision) -> bool:
+    """A rollback needs no checkout, so the order of the images' first deploys decides."""
+    first_deploy: dict[str, int] = {}
+    for run in history.revisions:
+        for image in run.images.values():
+            first_deploy.setdefault(image, run.number)
+    return any(
+        first_deploy[source.images[name]] > first_deploy[run.images[name]]
+        for run in history.live
+        for name in source.images.keys() & run.images.keys()
+    )

@@ -1,0 +1,143 @@
+"""One rule for every run: code that is running leaves production only by a rollback, or consent.
+
+That is the code of the release that should run, and of each interrupted deploy whose pods serve
+beyond a canary. It excludes prebuilt images, and a release that a deploy has rejected.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator
+from itertools import takewhile
+from pathlib import Path
+
+from honeydue import suggest
+from honeydue.config.commits import is_among, is_same
+from honeydue.local.git import fetch_command
+from honeydue.production.images.checkout import Checkout, listed
+from honeydue.release.history.history import History
+from honeydue.release.history.revision import Revision
+from honeydue.release.planning import targets
+from honeydue.release.planning.advice import Step
+from honeydue.release.planning.dangers import Danger, DangerKind
+from honeydue.release.planning.inputs import ProductionState
+from honeydue.release.planning.plan import Plan
+
+
+def dangers(plan: Plan, production: ProductionState, project: Path) -> Iterator[Danger]:
+    """Yield what production would lose. This asks git in the checkouts of the clone `project`."""
+    if not (wanted := targets.should_run(plan.history)):
+        return
+    if plan.action != "rollback":
+        settings_only = Step("to deploy only the settings", suggest.ops("deploy --settings-only"))
+        for _, danger in _losses(plan, project, wanted, wanted.commits):
+            yield danger._replace(more=(settings_only,))
+
+    undo = Step("to undo that deploy", suggest.ops("rollback", str(wanted.number)))
+    failed = {run.number for run in plan.history.unfinished if run.has_failed and not run.source}
+    for run in plan.history.unfinished:
+        if run.source or not (names := _served_by(run, plan, production, failed)):
+            continue
+        is_given_up = _is_given_up(run, plan)
+        losses = [] if is_given_up else list(_losses(plan, project, run, names))
+        for name, danger in losses:
+            finish = _finishing(plan, run, name)
+            yield danger._replace(alternative=finish, more=(undo, danger.alternative))
+        if is_given_up or not plan.is_automatic:  # Even so, these pods may be all that works.
+            is_back = plan.source == plan.history.deployed or not plan.diff.changes_the_release
+            names = [name for name in names if is_back and name in plan.diff.were_failing]
+        if names and not losses:
+            text = f"{', '.join(names)} will lose the pods of the unfinished {run}"
+            yield Danger(DangerKind.UNFINISHED_DEPLOY, text, fixing_forward())
+
+
+def fixing_forward(*, no_rollback: bool = False) -> Step:
+    command = suggest.ops("deploy", no_rollback=no_rollback)
+    return Step("to deploy a fix, commit it or correct the setting, then", command)
+
+
+def loss(checkout: Checkout, running: str, commit: str, subject: str) -> Danger | None:
+    """Return a danger unless git shows that `commit` has the changes of `running`.
+
+    `subject` says what would be lost, as in `api will lose the code of revision 4`.
+    """
+    lost, folder = checkout.lost(running, commit), str(checkout.folder)
+    if lost is None:
+        text = f"{subject}, unless {commit} has it. Git cannot compare them in {folder}"
+        purpose = "if a branch still has the missing commits, run this, then rerun the command"
+        return Danger(DangerKind.OLDER_COMMIT, text, Step(purpose, fetch_command(folder)))
+    text = "\n  ".join([f"{subject}, because {commit} lacks these commits:", *listed(lost)])
+    merge = shlex.join(["git", "-C", folder, "merge", running])
+    keep = Step("to keep them, merge, and deploy that", merge)
+    return Danger(DangerKind.OLDER_COMMIT, text, keep) if lost else None
+
+
+def _losses(
+    plan: Plan, project: Path, run: Revision, names: Collection[str]
+) -> Iterator[tuple[str, Danger]]:
+    """Yield a danger for each repository in which these services lose code, and one service."""
+    services, commits = plan.settings.services, plan.release.commits
+    groups: dict[tuple[str, str], list[str]] = {}
+    for old in sorted(run.commits.keys() & names):
+        if (name := _successor(plan, old)) and not is_same(run.commits[old], commits[name]):
+            groups.setdefault((run.commits[old], commits[name]), []).append(name)
+    code = f"the code of {run}" if run.is_deployed else f"the pods of the unfinished {run}"
+    for (running, commit), group in groups.items():
+        checkout = Checkout(project, plan.settings.config, services[group[0]])
+        subject = f"{', '.join(dict.fromkeys(group))} will lose {code}"
+        if checkout.has(commit) or checkout.has(running):
+            if danger := loss(checkout, running, commit, subject):
+                yield group[0], danger
+        elif _was_deployed_before(plan.history, commit, running):
+            yield group[0], Danger(DangerKind.OLDER_COMMIT, f"{subject}, because {commit} is older")
+
+
+def _successor(plan: Plan, name: str) -> str:
+    """Return the built service that continues this one's code, even after a rename, or ""."""
+    if name in plan.settings.services:
+        return name if name in plan.release.commits else ""
+    old, new = plan.diff.deployed_services.get(name), plan.settings.services
+    same = (own for own in plan.release.commits if old and new[own].repository == old.repository)
+    return next(same, "")
+
+
+def _was_deployed_before(history: History, commit: str, running: str) -> bool:
+    """Without a checkout, the order of their first deploys decides."""
+    commits = (own for run in history.revisions if run.is_deployed for own in run.commits.values())
+    earlier = takewhile(lambda own: own != running, commits)
+    return is_among(commit, earlier) and not targets.was_rolled_back(history, [commit])
+
+
+def _served_by(
+    run: Revision, plan: Plan, production: ProductionState, failed: Collection[int]
+) -> list[str]:
+    if production.connection_error and not plan.replaces_lost_servers:
+        return sorted(filter(run.may_run_on, run.services))  # The run may reach the cluster later.
+
+    def has_its_code(number: int) -> bool:
+        """If a later deploy has failed but kept its pods, they have an interrupted one's code."""
+        is_interrupted = run.has_started and not run.has_failed
+        return number == run.number or (is_interrupted and number > run.number and number in failed)
+
+    return [name for name, numbers in production.serving.items() if any(map(has_its_code, numbers))]
+
+
+def _is_given_up(run: Revision, plan: Plan) -> bool:
+    """Return True if the operator rolls this deploy back, or its last attempt has rejected it."""
+    history = plan.history
+    is_chosen = plan.action == "rollback" and not plan.is_automatic
+    is_switching = plan.ends_a_switch or plan.diff.is_switching
+    only_switches = is_switching and plan.source == history.deployed
+    begun = targets.unfinished_rollback(history)
+    if (is_chosen and not only_switches) or (begun and begun.number > run.number):
+        return True
+    attempts = [own for own in history.unfinished if own.has_started and own.release == run.release]
+    last = attempts[-1] if attempts else run
+    # A run that has lost its connection has failed too, but has judged and put back nothing.
+    return bool(last.left_running) or (plan.is_automatic and last is history.revisions[-1])
+
+
+def _finishing(plan: Plan, run: Revision, name: str) -> Step:
+    service = name if plan.settings.services[name].repository else ""
+    command = suggest.ops("deploy", run.commits.get(name, run.commit), service=service)
+    return Step("to finish that deploy", command)
