@@ -9,7 +9,6 @@ from tests.support.operator import FAST_SETUP, Operator
 
 SHORT_WAITS: Final = {
     "honeydue.release.workloads.rollout.FAILURE_SECONDS": 6,
-    "honeydue.release.workloads.rollout.DIAGNOSIS_SECONDS": 1,
     "honeydue.production.application.workloads.WORKER_READY_SECONDS": 3,
     "honeydue.local.waiting.POLL_SECONDS": 1,
 }

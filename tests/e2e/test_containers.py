@@ -36,6 +36,7 @@ from tests.support.silent_node import REDIS_CLI, node_of, queued_tasks, wait_for
 from tests.support.user import User, repeating
 
 NEWS: Final = "news.honeydue.test"
+BACKS_UP_ACCOUNTS: Final = "honeydue:database.others.DSN"
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
 # As in the official image, the binary is the CMD, and there is no ENTRYPOINT.
 DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
@@ -48,6 +49,9 @@ def real_containers(operator: Operator) -> None:
     # These are for Miniflux. Setting them later would cost another rollout of api and the worker.
     operator.must(*SET, "honeydue:environment.POSTGRES_USER", database.NAME)
     operator.must(*SET, "--secret", "honeydue:secrets.API_USERS", typed=USERS)
+    url = f"postgres://{database.NAME}:its-password@db.honeydue.test/accounts?max_conns=20"
+    operator.must(*SET, "--secret", "honeydue:secrets.DSN", typed=url)
+    operator.must(*SET, BACKS_UP_ACCOUNTS, "false")  # until that database exists
     rehearse(operator, "--images")
 
 
@@ -158,8 +162,14 @@ def test_a_third_party_application_runs_with_its_documented_config(
     services = documented_miniflux(push_miniflux(operator, tmp_path))
     services["miniflux"]["middlewares"] = [{"path": "/v1", "basicAuth": {"secret": "API_USERS"}}]
     change(operator, services)
-    output_of(operator, *UP)
+    server = database.Postgres(operator.home / "database")
+    server.create_database("accounts")
+    server.query("CREATE TABLE people AS SELECT 'anna' AS name", database="accounts")
+    operator.must(*SET, BACKS_UP_ACCOUNTS, "true")
+    assert "without a new backup" not in output_of(operator, *UP)
     assert 'realm="traefik"' in user.request(NEWS, path="/v1/me").headers["WWW-Authenticate"]
+    for path in ("/v1/export.csv", "/favicon.ico"):  # The real Cloudflare removes this header.
+        assert user.request(NEWS, path=path).headers["Cloudflare-CDN-Cache-Control"] == "no-store"
 
     create_admin = (*OPS, "run", "miniflux", "--", "/usr/bin/miniflux", "-create-admin")
     with operator.terminal(*create_admin) as terminal:
@@ -208,8 +218,14 @@ def test_a_killed_database_switch_leaves_each_acknowledged_write_in_exactly_one_
     assert old + new == acknowledged, "each write is in one database, and none overtakes another"
     assert min(len(old), len(new)) > 5
     assert "old data" not in operator.must(*REDIS_CLI, "GET", "session")
+    copy = Path(*re.findall(r"--dir (\S+) --dbfilename (\S+)", output)[0])
+    assert b"of the old data" in copy.read_bytes()
     assert not objects(operator, "cronjobs")["cleanup"]["spec"]["suspend"]
     assert operator.changes() == {}
+
+    server.admin("DROP DATABASE accounts")
+    output_of(operator, *OPS, "database", "restore", "latest", "accounts", "--of", "DSN", "--yes")
+    assert server.query("TABLE people", database="accounts") == "anna"
 
 
 def test_the_redis_standby_accumulates_no_zombie_processes(operator: Operator) -> None:

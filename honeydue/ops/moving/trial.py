@@ -33,11 +33,15 @@ _API: Final = "traefik.io/v1alpha1"
 
 def run(cluster: Kubernetes, settings: Settings) -> list[UrlResult]:
     """Return the result of each URL. The temporary routes are removed afterwards."""
+
+    def on_standby(url: str) -> str:
+        host, _, path = url.removeprefix("https://").partition("/")
+        return f"https://{parked('new', host, settings.dns.zone)}/{path}"
+
     mark, checks = secrets.token_hex(16), []
     for check in checks_of(settings.services, header=settings.login_header):
-        host, _, path = check.url.removeprefix("https://").partition("/")
-        url = f"https://{parked('new', host, settings.dns.zone)}/{path}"
-        checks.append(replace(check, url=url, mark=mark))
+        mirrors = {host: on_standby(url) for host, url in check.mirrors.items()}
+        checks.append(replace(check, url=on_standby(check.url), mirrors=mirrors, mark=mark))
     created = []
     try:
         for kind, name, spec in _objects(cluster, settings, mark):

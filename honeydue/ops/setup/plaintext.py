@@ -6,34 +6,31 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-PUBLIC: Final = "NEXT_PUBLIC_"
-"""Next.js writes these variables into its pages when it is built."""
+from honeydue.config.loading.plaintext import (
+    HARMLESS_WORD,
+    PUBLIC,
+    REFERENCE,
+    SECRET_NAME,
+    is_secret,
+)
+from honeydue.config.models.variables import references
+
 COMMENT: Final = r"\s#.*"
 _SHORTEST_SECRET: Final = 4
 """A shorter value, such as that of TOKEN_EXPIRY_DAYS, is a part of other values by chance."""
-_SECRET_NAME: Final = (
-    r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
-    r"|private|licen[sc]e|login$|verify$|signature)"
-)
-_HARMLESS_WORD: Final = (
-    r"[A-Za-z][a-z]{0,19}(?:[A-Z][a-z]{2,15}|URL|ID)*|[A-Z]{1,16}|[A-Za-z]{1,5}\d{1,3}"
-    r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
-)
-"""Matches a natural-language word or a small number, but not a generated secret."""
 _CREDENTIALS: Final = (
     r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
     r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
-    rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
+    rf"|{SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
 )
 """Matches the syntax around a credential, to catch passwords made of ordinary words."""
-_REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_]\w*\}?|%\{\w+\}"
 
 
 def is_harmless(text: str) -> bool:
     """Return True if nothing in the text looks like a secret, so it can be committed to git."""
-    text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
+    text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{REFERENCE})@?|{REFERENCE}", " ", text)
     words = re.findall(r"[^\W_]+", text)
-    return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(
+    return all(re.fullmatch(HARMLESS_WORD, word) for word in words) and not re.search(
         _CREDENTIALS, text
     )
 
@@ -61,7 +58,9 @@ def plain_names(
 
 
 def _is_plain(name: str, text: str, *, is_variable: bool) -> bool:
+    if is_secret(name, text) or references(text):  # Validation would refuse it as a variable.
+        return False
     is_path = re.search("(PATH|FILE|DIR)$", name) and text.startswith("/")
     if is_variable or is_path or name.startswith(PUBLIC) or text in ("true", "false"):
         return not re.search(_CREDENTIALS, text)
-    return is_harmless(text) and not re.search(_SECRET_NAME, name)
+    return is_harmless(text) and not re.search(SECRET_NAME, name)

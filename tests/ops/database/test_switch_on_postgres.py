@@ -133,6 +133,19 @@ def test_a_missing_permission_is_refused_with_the_statement_that_grants_it(
     assert prod.ops(SWITCH) == 0
 
 
+def test_another_applications_database_needs_consent(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    tables = "CREATE TABLE schema_migrations (); CREATE TABLE {} ()"
+    server.query(tables.format("tasks"), database="app", user=ROLE)
+    server.query(f"DROP TABLE notes; {tables.format('logins')}", database="restored", user=ROLE)
+    server.query("CREATE TABLE identities ()", database="restored", user=ROLE)
+    prod.refuses(SWITCH, "may be another application's database")
+    assert damaged.events == []
+
+    assert prod.ops(re.findall("ops (database switch .*)", prod.output)[-1] + " --yes") == 0
+
+
 def test_either_maintenance_database_will_do(prod: FakeProduction, server: Postgres) -> None:
     server.admin("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
     assert prod.ops(SWITCH) == 0

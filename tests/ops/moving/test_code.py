@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from typing import Final
 
 import pytest
 from werkzeug.wrappers import Response
 
 from tests.ops.moving.two_clusters import TwoClusters, image_of
+from tests.support.commits import Repository
 from tests.support.fake_production import DECLINED, REGISTRY, FakeProduction
 
 OURS: Final = f"sha256:{'1' * 64}"
@@ -74,6 +76,22 @@ def test_another_service_is_only_a_warning_unless_none_of_its_repository_matches
     run_in_the_old_cluster(clusters, web=":ddddddd")
     prod.refuses("move --yes", "ops deploy ddddddd --service web\n")
     assert len(lines(prod, "DANGER")) == 1
+
+
+def test_git_decides_whether_an_old_service_would_lose_code(
+    prod: FakeProduction, clusters: TwoClusters, tmp_path: Path
+) -> None:
+    app = Repository(tmp_path / "app")
+    first, hotfix = app.commit("Begin", code="1"), app.commit("Fix the worker", code="2")
+    run_in_the_old_cluster(clusters, api=f":{first}", worker=f":{hotfix}")
+    prod.edit({"honeydue:app.path": str(app.folder), "honeydue:release": first})
+    prod.deploy("aaaaaaa", first)
+    prod.refuses("move --yes", f"{hotfix} Fix the worker\n")
+    assert f"ops deploy {hotfix}\n" in prod.output
+
+    prod.edit({"honeydue:release": hotfix})
+    prod.deploy("aaaaaaa", hotfix)
+    prod.refuses("move", DECLINED, ["n"])
 
 
 def test_an_unreachable_registry_blocks_neither_resuming_nor_going_back(

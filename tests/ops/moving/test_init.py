@@ -84,3 +84,22 @@ def test_it_refuses_a_file_that_is_no_working_kubeconfig_before_it_asks_anything
     old.write_text("-----BEGIN PRIVATE KEY-----\nMIGTAgEAMBMG\n-----END PRIVATE KEY-----\n")
     new.refuses(f"init --from {old}", "is not a kubeconfig")
     assert "MIGT" not in new.output
+
+
+@pytest.mark.parametrize(("address", "after"), [("192.0.2.1", "strict"), ("192.0.2.2", "flexible")])
+def test_the_clean_up_ends_a_mode_that_only_the_old_cluster_needs(
+    new: FakeProduction, old: Path, address: str, after: str
+) -> None:
+    """`app` is not in the stack file yet. It is the old cluster's if it has the same address."""
+    new.edit({"honeydue:dns.ssl": "flexible"})  # as the question for the zone has left it
+    zone = f"/client/v4/zones/{new.setting('honeydue:dns.zoneId')}"
+    new.clouds.request("PATCH", f"{zone}/settings/ssl", value="flexible")
+    for name, content in (("api", "192.0.2.1"), ("app", address)):
+        record = {"name": name, "type": "A", "content": content, "ttl": 1, "proxied": True}
+        new.clouds.request("POST", f"{zone}/dns_records", **record)
+
+    assert new.ops(f"init --from {old}", piped=ANSWERS) == 0
+
+    assert new.stack.settings.parsed().dns.ssl == "flexible"
+    new.edit({"honeydue:move": None})
+    assert new.stack.settings.parsed().dns.ssl == after

@@ -1,0 +1,61 @@
+"""Keeps a rollback from writing a value in plaintext that the operator has since encrypted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from honeydue.config import changes, release_settings
+from honeydue.config.changes import ENVIRONMENT, SECRETS, SERVICES, Config, value
+from honeydue.config.loading.plaintext import has_a_secret
+from honeydue.config.models.services import ALL
+from honeydue.release.history.history import History
+
+
+def paths(file: Config, release: Config, history: History) -> list[str]:
+    """Return the settings in which `release` would bring such a value back to the stack file."""
+    own = release.get(SECRETS) or {}
+    added = {name: text for name, text in (file.get(SECRETS) or {}).items() if name not in own}
+    configs = [file, *(other.settings for other in history.releases.values())]
+    secrets = [entry for config in configs for entry in (config.get(SECRETS) or {}).items()]
+
+    def is_encrypted(path: str, new: object) -> bool:
+        for place, leaf in changes.leaves(new, tuple(changes.short_name(path).split("."))):
+            if place[-2:-1] in (("environment",), ("args",)) and place[-1] in added:
+                return True
+            if isinstance(leaf, str) and leaf in added.values():
+                return True
+            if has_a_secret(place, leaf):
+                is_kept = any(
+                    name == place[-1] or str(text) in str(leaf) for name, text in secrets if text
+                )
+                if is_kept or "$(" in str(value(file, path)):
+                    return True
+        return False
+
+    change = changes.difference(file, release_settings.with_release(file, release))
+    return [
+        path
+        for path, new in change.items()
+        if path.startswith((ENVIRONMENT, SERVICES)) and new is not None and is_encrypted(path, new)
+    ]
+
+
+def with_release(file: Config, release: Config, history: History) -> dict[str, Any]:
+    """Return the file with this release, except that those `paths` stay secrets."""
+    kept: dict[str, Any] = {}
+    for path in paths(file, release, history):
+        kept[path] = value(file, path)
+        name = path.split(".")[1]
+        if path.startswith(ENVIRONMENT):
+            secret = f"{SECRETS}.{name}"
+            kept |= {path: None, secret: value(file, secret) or value(release, path)}
+            continue
+        # The service's setting refers to secrets that the release does not have.
+        for secret, text in (file.get(SECRETS) or {}).items():
+            if not value(release, f"{SECRETS}.{secret}"):
+                kept[f"{SECRETS}.{secret}"] = text
+        for listing in (f"{SERVICES}.{name}.secrets", f"{SERVICES}.{name}.build.secrets"):
+            old, new = value(release, listing) or [], value(file, listing)
+            if new and old != ALL:
+                kept[listing] = new if new == ALL else list(dict.fromkeys([*new, *old]))
+    return changes.applied(release_settings.with_release(file, release), kept)

@@ -1,0 +1,144 @@
+"""Test the commands with a second database, whose URL is the secret DSN."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import httpx2
+import pytest
+
+from honeydue.production.application.database.jobs import object_name
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_pulumi import resource, secure
+from tests.support.fake_workloads import Jobs, OneOffPods, add_database
+
+URL: Final = "postgres://kratos:its-password@id.vendor.net/accounts?max_conns=20"
+SETTING: Final = "honeydue:database.others.DSN"
+
+
+def ago(days: float) -> str:
+    return (datetime.now(UTC) - timedelta(days=days)).isoformat()
+
+
+def fill_the_bucket(prod: FakeProduction, days: float = 0, other: str = "") -> None:
+    """The backups of DSN are `days` old. `other` replaces what restic does for them."""
+
+    def listing(id_: str, days: float, *tags: str) -> str:
+        snapshot = {"id": id_ * 64, "time": ago(days), "tags": list(tags)}
+        return f"echo '{json.dumps([snapshot | {'paths': ['/database']}])}'"
+
+    other = other or listing("d", days, "database=DSN")
+    script = f"case $RESTIC_REPOSITORY in *prod.DSN) {other};; *prod) {listing('a', 0.5)};; esac"
+    prod.install_tool("restic", script)
+
+
+@pytest.fixture
+def jobs(prod: FakeProduction) -> Jobs:
+    jobs, objects = Jobs(prod), prod.cluster.others
+    prod.edit({"honeydue:secrets.DSN": secure(URL), SETTING: True})
+    for job in ("database-backup", "database-verify", "database-restore"):
+        name = object_name(job, "DSN")
+        objects[f"cronjobs/{name}"] = objects[f"cronjobs/{job}"] | {"metadata": {"name": name}}
+    fill_the_bucket(prod)
+    return jobs
+
+
+@pytest.mark.parametrize("action", ["backup", "verify"])
+@pytest.mark.parametrize("condition", ["Complete", "Failed"])
+def test_a_command_covers_every_database_even_after_a_failure(
+    prod: FakeProduction, jobs: Jobs, action: str, condition: str
+) -> None:
+    jobs.condition = condition
+    assert prod.ops(f"database {action}") == (condition == "Failed")
+    name = f"database-{action}"
+    assert jobs.names == [f"{name}-now", f"{object_name(name, 'DSN')}-now"]
+    assert ("the database of DSN" in prod.output) == (condition == "Failed")
+
+
+@pytest.mark.usefixtures("jobs")
+def test_the_list_has_every_database_and_survives_a_damaged_one(prod: FakeProduction) -> None:
+    assert prod.ops("database") == 0
+    _, other, main = prod.output.splitlines()
+    assert (other.split()[0], other.split()[-1], main.split()[0]) == ("d" * 8, "DSN", "a" * 8)
+
+    fill_the_bucket(prod, other="exit 1")
+    assert prod.ops("database") == 0
+    assert "a" * 8 in prod.output
+    assert "the backups of DSN cannot be listed" in prod.output
+
+
+@pytest.mark.parametrize("words", ["dddddddd copy", "latest copy --of DSN"])
+def test_a_backup_is_restored_with_its_own_login_and_offers_no_switch(
+    prod: FakeProduction, jobs: Jobs, words: str
+) -> None:
+    logins, respond = [], prod.network.kubernetes
+
+    def note(request: httpx2.Request) -> httpx2.Response:
+        if request.method == "POST" and b"PGHOST" in request.content:
+            logins.append(json.loads(request.content)["stringData"])
+        return respond(request)
+
+    prod.network.kubernetes = note
+    assert prod.ops(f"database restore {words} --yes") == 0
+    assert jobs.names == [f"{object_name('database-restore', 'DSN')}-now"]
+    assert [(login["PGHOST"], login["PGUSER"]) for login in logins] == [("id.vendor.net", "kratos")]
+    assert "ops database psql --database copy --of DSN" in prod.output
+    for text in ("switch", "id.vendor.net", "its-password"):
+        assert text not in prod.output
+
+
+def test_latest_is_the_main_databases_although_another_is_newer(
+    prod: FakeProduction, jobs: Jobs
+) -> None:
+    assert prod.ops("database restore latest copy --yes") == 0
+    assert jobs.variables[0]["SNAPSHOT"] == "a" * 8
+
+
+@pytest.mark.usefixtures("jobs")
+def test_psql_opens_another_database(prod: FakeProduction) -> None:
+    OneOffPods(prod)
+    prod.refuses("database psql --of DNS", "DNS is not a secret with the URL")
+    assert prod.ops("database psql --of DSN") == 0
+    assert "$DSN:5432/accounts" in prod.output
+
+
+@pytest.mark.usefixtures("jobs")
+def test_status_reports_a_late_backup_although_the_main_one_is_fresh(prod: FakeProduction) -> None:
+    for name in ("database-backup", "database-backup.DSN"):
+        prod.pulumi.resources.append(resource("kubernetes:batch/v1:CronJob", name, created=ago(2)))
+    fill_the_bucket(prod, days=2)
+    (late,) = (found for found in prod.findings() if "database" in found["about"])
+    assert (late["about"], late["symptom"]) == ("the DSN database's backup", "late")
+    assert late["fix"] == "ops database backup --of DSN"
+
+
+def test_a_deployed_database_without_an_entry_blocks_no_deploy_but_status_warns(
+    prod: FakeProduction,
+) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({})
+    prod.edit({"honeydue:secrets.DSN": secure(URL)})
+    prod.refuses("deploy --settings-only --yes", f"{SETTING} true")
+
+    program.up({"secrets.DSN": secure(URL)})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    (found,) = (found for found in prod.findings() if found["symptom"] == "no backup")
+    assert f"{SETTING} true" in found["fix"]
+
+
+def test_a_rollback_to_a_revision_without_the_secret_works_and_so_does_the_hotfix(
+    prod: FakeProduction,
+) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({})
+    prod.edit({"honeydue:secrets.DSN": secure(URL), SETTING: True})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+
+    assert prod.ops("rollback --yes --allow-danger") == 0
+    assert prod.setting("honeydue:secrets.DSN") is None
+    assert prod.ops("deploy ccccccc --yes") == 0

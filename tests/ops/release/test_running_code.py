@@ -1,0 +1,201 @@
+"""Running code leaves production only by a rollback or with consent. These tests use real git."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from lightkube.resources.apps_v1 import Deployment
+
+from honeydue.clients.kubernetes.client import TAG_ANNOTATION
+from honeydue.production.application.annotations import CHANGED_BY
+from honeydue.release.report.announcement import preview_summary
+from honeydue.release.report.summary import render
+from tests.support.commits import Repository
+from tests.support.fake_night import Night
+from tests.support.fake_production import NODES, FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_switch import Damaged
+from tests.support.fake_workloads import add_deployment
+
+
+@pytest.fixture
+def program(prod: FakeProduction) -> FakeProgram:
+    return FakeProgram(prod)
+
+
+@pytest.fixture
+def app(tmp_path: Path, program: FakeProgram) -> Repository:
+    app = Repository(tmp_path / "the app")
+    program.up({"release": app.commit("Begin", tasks="1"), "app.path": str(app.folder)})
+    return app
+
+
+def paste(prod: FakeProduction) -> None:
+    (command,) = re.findall(r": (git -C .*)", prod.output)
+    subprocess.run(command, shell=True, check=True, stdin=subprocess.DEVNULL)
+
+
+def test_a_month_of_git_habits_meets_a_danger_only_where_code_is_lost(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    def deploy() -> None:
+        assert prod.ops("deploy --yes") == 0, prod.output
+        assert program.running() == app.head
+
+    app.git("switch", "--create", "squashed")
+    app.commit("Start the reminders", reminders="draft")
+    app.commit("Finish the reminders", reminders="daily")
+    deploy()
+    app.git("switch", "main")
+    app.git("merge", "--squash", "squashed")
+    app.commit("Add reminders")
+    app.commit("Remind weekly", reminders="weekly")
+    deploy()
+
+    app.git("switch", "--create", "rebased")
+    app.commit("Add photos", photos="jpeg")
+    deploy()
+    app.git("switch", "main")
+    app.commit("Add notes", notes="plain")
+    app.git("rebase", "main", "rebased")
+    deploy()
+    app.git("switch", "main")
+    app.git("merge", "--no-ff", "--no-edit", "rebased")
+    deploy()
+    app.git("revert", "--no-edit", "rebased")
+    deploy()
+
+    program.ends[app.commit("Add exports", exports="crash")] = "fails"
+    assert prod.ops("deploy --yes") == 3
+    app.commit("Add exports", "--amend", exports="csv")
+    deploy()
+
+    app.git("switch", "--create", "forgotten")
+    picked, hotfix = app.commit("Fix a typo", notes="fine"), app.commit("Fix tasks", tasks="2")
+    deploy()
+    app.git("switch", "main")
+    app.commit("Add sharing", sharing="on")
+    app.git("cherry-pick", picked)
+    prod.refuses("deploy --yes", f"lacks these commits:\n  {hotfix} Fix tasks\n")
+    assert "Fix a typo" not in prod.output
+    assert program.running() == hotfix
+    paste(prod)
+    deploy()
+
+
+@pytest.mark.parametrize("option", ["--depth=1", "--single-branch"])
+def test_a_partial_clone_is_told_how_to_fetch_the_running_commit(
+    prod: FakeProduction, program: FakeProgram, app: Repository, tmp_path: Path, option: str
+) -> None:
+    app.git("switch", "--create", "squashed")
+    program.up({"release": app.commit("Add notes", notes="plain")})
+    app.git("switch", "main")
+    app.commit("Add notes (#1)", notes="plain")
+    app.git("clone", option, app.folder.as_uri(), str(tmp_path / "partial"))
+    program.edit({"app.path": str(tmp_path / "partial")})
+    prod.refuses("deploy --yes", "Git cannot compare")
+    paste(prod)
+    assert prod.ops("deploy --yes") == 0
+
+
+@pytest.mark.parametrize("command", ["repair", "rebuild", "rebuild --from-file", "deploy c000001"])
+def test_an_interrupted_fix_is_finished_by_the_first_advice(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    night = Night(prod, monkeypatch)
+    prod.edit({"honeydue:release": night.commit()})
+    night.pulumi_up()
+    night.faults.killed_at = "worker is rolled out"
+    night.ops(f"deploy {(fix := night.commit())} --yes")
+
+    code, text = night.ops(f"{command} --yes")
+
+    assert code == 1
+    advice = re.findall(r"(?m)^ +to .*: (.*)", text)
+    assert advice[:2] == [f"ops deploy {fix}", "ops rollback 1"]
+    assert night.ops(f"deploy {fix} --yes")[0] == 0
+    assert {pod.commit for pod in night.serving("api")} == {fix}
+
+
+def test_an_interrupted_fix_counts_while_the_cluster_is_unreachable(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    program.ends[fix := app.commit("Fix tasks", tasks="2")] = "is killed"
+    prod.ops("deploy --yes --no-rollback")
+    prod.crash(*NODES)
+    prod.ops("deploy --settings-only --dry-run")
+    assert f"lacks these commits:\n  {fix} Fix tasks\n" in prod.output
+
+
+def test_a_database_switch_drops_an_interrupted_fix_only_with_consent(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(prod.folder)
+    damaged = Damaged(prod)
+    damaged.program.ends["ccccccc"] = "is killed"
+    prod.ops("deploy ccccccc --yes --no-rollback")
+    api = damaged.cluster.stored(Deployment, "api")
+    api["metadata"]["annotations"] = {CHANGED_BY: str(damaged.program.history.revisions[-1].number)}
+    api["status"] = {"availableReplicas": 1}
+    switch = "database switch restored --to bbbbbbb --yes --break-lock"
+    prod.refuses(switch, "api will lose the pods of the unfinished")
+
+
+def test_renaming_a_service_does_not_hide_a_loss(
+    prod: FakeProduction, program: FakeProgram, tmp_path: Path
+) -> None:
+    web = Repository(tmp_path / "web")
+    first, fix = web.commit("Begin", page="1"), web.commit("Fix the page", page="2")
+    program.up({"services.web": {"build": {"path": str(web.folder), "commit": fix}}})
+    program.edit({"services.web": None, "services.site": {"build": {"path": str(web.folder)}}})
+    prod.refuses(f"deploy {first} --service site --yes", f"{fix} Fix the page")
+
+
+def test_the_summary_lists_ten_commits_as_plain_text(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    app.git("switch", "--create", "hotfix")
+    program.up({"release": (hotfix := app.commit("Fix \x1b[2Jthe <{%tasks", tasks="2"))})
+    app.git("switch", "main")
+    added = [app.commit(f"Step {number}") for number in range(12)]
+    program.edit({"release": app.head})
+
+    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
+
+    assert re.search(f"adds +{added[-1]} Step 11\n", text)
+    assert re.search(f" {added[2]} Step 2\n +and 2 more\n", text)
+    assert re.search(f"removes +{hotfix} Fix .*the <{{ %tasks", text)
+    assert "\x1b" not in text
+
+    ahead = app.commit("Step 12")
+    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
+    assert re.search(f"will not be deployed:\n +{ahead} Step 12\n", text)
+
+
+def test_service_refuses_the_main_repository_and_names_all_services_of_another(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    other = {"build": {"path": "../web", "commit": "1111111"}}
+    program.up({"services.web": other, "services.docs": other})
+    assert prod.ops("deploy bbbbbbb --service api --yes") == 0, "it is the only one"
+    program.edit({"services.worker": {"build": {"target": "worker"}}})
+
+    prod.refuses("deploy ccccccc --service worker --yes", "would also deploy api")
+
+    assert "ops deploy ccccccc\n" in prod.output
+    program.edit({f"services.{name}.build.commit": "2222222" for name in ("web", "docs")})
+    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
+    assert re.search("code +(web, docs|docs, web) will run 2222222", text)
+
+
+def test_status_gives_each_services_commit_as_a_field(prod: FakeProduction) -> None:
+    add_deployment(prod, "api")["metadata"].setdefault("annotations", {})[TAG_ANNOTATION] = (
+        "aaaaaaa"
+    )
+    prod.ops("status --json")
+    status, _ = json.JSONDecoder().raw_decode(prod.output, prod.output.index("{"))
+    assert status["services"] == [{"name": "api", "commit": "aaaaaaa"}]

@@ -1,0 +1,103 @@
+"""A rule that is newer than a deployed value blocks no rollback, rebuild or hotfix."""
+
+from __future__ import annotations
+
+import pytest
+
+from honeydue.config.loading.messages import SettingsError
+from honeydue.config.loading.parsing import parse
+from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_pulumi import secure
+from tests.support.losses import lose_the_state
+from tests.support.sample import changed, config, env
+
+MISTAKE = "environment.NEXT_PUBLIC_URL"
+CAUSE = f"honeydue:{MISTAKE} reaches no build"
+
+
+def test_a_deployed_mistake_is_a_warning_until_its_value_changes(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({MISTAKE: "old"})
+    program.edit({"environment.OTHER": "hotfix"})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert program.running("environment.OTHER") == "hotfix"
+
+    program.edit({MISTAKE: "new"})
+    prod.refuses("deploy --settings-only --yes", "reaches no build")
+
+
+def test_a_mistake_that_a_rollback_has_written_back_blocks_no_hotfix(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({MISTAKE: "old"})
+    program.up({MISTAKE: None})
+    program.edit({MISTAKE: "old"})
+    prod.refuses("deploy --settings-only --yes", "reaches no build")
+    program.edit({MISTAKE: None})
+
+    assert prod.ops("rollback --yes") == 0
+    program.edit({"environment.OTHER": "hotfix"})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert program.running(MISTAKE) == "old"
+
+
+@pytest.mark.parametrize("has_a_state", [True, False])
+def test_a_rebuild_only_warns_of_a_mistake(prod: FakeProduction, has_a_state: bool) -> None:
+    if not has_a_state:
+        lose_the_state(prod)
+    prod.edit({f"honeydue:{MISTAKE}": "new"})
+    assert prod.ops("rebuild --yes --stack prod --from-file --allow-danger") == 0
+    assert CAUSE in prod.output
+
+
+def test_an_unchanged_value_is_refused_once_another_change_makes_it_a_mistake() -> None:
+    without = [config(f"secrets.{name}", None) for name in ("B2_KEY_ID", "B2_APP_KEY")]
+    deployed = changed(*without, env("B2_BUCKET_NAME", None), env("B2_ENDPOINT", None))
+    file = changed(*without, env("B2_BUCKET_NAME", "files"), env("B2_ENDPOINT", None))
+    with pytest.raises(SettingsError, match="B2_ENDPOINT"):
+        parse("prod", file, spelled={}, in_use=[deployed])
+    assert len(parse("prod", file, spelled={}, in_use=[deployed, file]).warnings) == 3
+
+
+OLD = "xK9fQ2mZ7pLw4vRt"
+
+
+@pytest.mark.parametrize("name", ["MAIL_TOKEN", "RENAMED"])
+def test_a_rollback_keeps_a_shared_value_encrypted(prod: FakeProduction, name: str) -> None:
+    program = FakeProgram(prod)
+    program.up({"environment.MAIL_TOKEN": OLD})
+    program.up(
+        {"environment.MAIL_TOKEN": None, f"secrets.{name}": secure(OLD), "release": "bbbbbbb"}
+    )
+
+    assert prod.ops("rollback --yes") == 0
+    assert OLD not in prod.output + prod.file.read_text()
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert (program.running("secrets.MAIL_TOKEN"), program.running()) == (OLD, "aaaaaaa")
+
+
+@pytest.mark.parametrize("new", [OLD, "a-new-password"])
+def test_a_rollback_keeps_a_services_reference_to_a_secret(prod: FakeProduction, new: str) -> None:
+    program, url = FakeProgram(prod), "services.api.environment.QUEUE"
+    program.up({url: f"amqp://app:{OLD}@mq", "services.api.secrets": None})
+    secret = {"secrets.MQ": secure(new), "services.api.secrets": ["MQ"]}
+    program.up({url: "amqp://app:$(MQ)@mq", **secret})
+
+    assert prod.ops("rollback --yes") == 0
+    assert url in prod.output
+    assert OLD not in prod.output + prod.file.read_text()
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert program.running("services.api.secrets") == ["MQ"]
+    assert (program.running(url), program.running("secrets.MQ")) == ("amqp://app:$(MQ)@mq", new)
+
+
+def test_a_rollback_asks_before_a_replaced_secret_returns_as_a_variable(
+    prod: FakeProduction,
+) -> None:
+    program = FakeProgram(prod)
+    program.up({"environment.MAIL_TOKEN": OLD})
+    program.up({"environment.MAIL_TOKEN": None, "secrets.MAIL_TOKEN": "a-new-token"})
+    prod.refuses("rollback --yes", "MAIL_TOKEN will return to an earlier value")
+
+    assert prod.ops("rollback --yes --allow-danger") == 0
+    assert OLD not in prod.output + prod.file.read_text()
