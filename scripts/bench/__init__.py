@@ -1,0 +1,1 @@
+"""`make bench`: measures how long commands take, and writes docs/benchmarks.md."""
