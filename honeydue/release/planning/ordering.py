@@ -54,6 +54,6 @@ def _has_newer_code(history: History, source: Revision) -> bool:
             first_deploy.setdefault(image, run.number)
     return any(
         first_deploy[source.images[name]] > first_deploy[run.images[name]]
-        for run in history.live
+        for run in history.serving
         for name in source.images.keys() & run.images.keys()
     )

@@ -22,7 +22,7 @@ from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation
 from honeydue.production.hetzner.server_plan import ServerPlan, plan_servers, require_usable_cluster
 from honeydue.release.history.origin import Origin
-from honeydue.release.planning.inputs import ProductionState, StackFile
+from honeydue.release.planning.inputs import LocalProject, ProductionState
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.planners import make_plan
 from honeydue.release.preflight import hosts, move_state, registry_tokens
@@ -122,15 +122,15 @@ def checked_plan(
     """Return the plan that `ops` shows, and the program carries out. Raises OpsError."""
     resources = production.pulumi.resources
     refuse_a_taint(resources)
-    file = StackFile(
+    local = LocalProject(
         stack=stack,
-        project=project,
+        folder=project,
         origin=Origin.of(project),
         written=stack_file.written(project / _file_of(stack)),
         decrypt=decrypt,
         validate=validate,
     )
-    plan = make_plan(production, file, operation)
+    plan = make_plan(production, local, operation)
     refuse_a_rename(resources, stack, plan.settings.config)
     return move_state.with_any_danger(plan, production.pulumi, project)
 
