@@ -9,8 +9,8 @@ from honeydue.config import changes
 from honeydue.config.loading.stack_file import text_of
 from honeydue.errors import OpsError
 from honeydue.local.local_files import save_file
-from honeydue.ops.pulumi.settings_file import ConflictError
 from honeydue.ops.pulumi.stack import Stack
+from honeydue.ops.pulumi.stack_file import ConflictError
 from honeydue.ops.release import encrypted_since
 from honeydue.ops.terminal import say
 from honeydue.release.history.history import History

@@ -18,8 +18,8 @@ from typing import Any, Final
 from honeydue import suggest
 from honeydue.config import changes, stacks
 from honeydue.config.changes import ENCRYPTED, IMAGES, RELEASE, Change, Config, short_name, value
-from honeydue.config.loading import stack_file
 from honeydue.config.loading.parsing import decoded
+from honeydue.config.loading.stack_file import load, settings_in, text_of
 from honeydue.config.loading.yaml_tree import MAX_SIZE, resolved
 from honeydue.errors import OpsError
 from honeydue.local.threads import map_concurrently
@@ -60,7 +60,7 @@ class StackFile:
     def written(self) -> dict[str, Any]:
         """Return all settings by their keys. A secret stays encrypted, as `{"secure": "v1:…"}`."""
         try:
-            return dict(resolved(stack_file.settings_in(stack_file.load(self.file))))
+            return dict(resolved(settings_in(load(self.file))))
         except FileNotFoundError:
             raise self._missing() from None
         except OpsError:
@@ -102,7 +102,7 @@ class StackFile:
         Only `pulumi config get` can decrypt a single value, so this uses a temporary config file.
         """
         config = {_SCRATCH: {"secure": secret["ciphertext"]}}
-        with _scratch_file(stack_file.load(self.file), config) as file:
+        with _scratch_file(load(self.file), config) as file:
             return json.loads(self._cli.run("config", "get", _SCRATCH, "--config-file", str(file)))
 
     def set(self, path: str, new: Any, *, secret: bool = False) -> None:
@@ -122,7 +122,7 @@ class StackFile:
 
     def _store(self, change: Change, secrets: Sequence[str]) -> None:
         self.require_writable()
-        document, config = stack_file.load(self.file), self._decrypted
+        document, config = load(self.file), self._decrypted
         stored = dict(change)
         # The first secret goes alone, because Pulumi may create the salt for it.
         for paths in (secrets[:1], secrets[1:]):
@@ -144,7 +144,7 @@ class StackFile:
         with _scratch_file(document, {}) as file:
             words = ("config", "set", "--secret", "--path", _SCRATCH, f"--config-file={file}")
             self._cli.run(*words, stdin=f"{text}\n")  # Pulumi strips one trailing newline.
-            return stack_file.load(file)
+            return load(file)
 
     def require_writable(self) -> None:
         """Raise OpsError if a later edit would fail. Call it before production changes."""
@@ -189,12 +189,12 @@ def spelling_kept(file: Path) -> Iterator[None]:
 
     Whenever Pulumi saves the file, it respells every unquoted value: 01234 becomes 668.
     """
-    content, before = file.read_bytes(), stack_file.load(file)
+    content, before = file.read_bytes(), load(file)
     try:
         yield
     finally:
         if file.read_bytes() != content:
-            file.write_bytes(_edited(content, _with_the_encryption(before, stack_file.load(file))))
+            file.write_bytes(_edited(content, _with_the_encryption(before, load(file))))
 
 
 def _with_the_encryption(document: Config, of: Config) -> dict[str, Any]:
@@ -204,7 +204,7 @@ def _with_the_encryption(document: Config, of: Config) -> dict[str, Any]:
 
 def _edited(content: bytes, wanted: dict[str, Any]) -> bytes:
     """Return the file's content with the wanted document, in its encoding and line endings."""
-    text = stack_file.text_of(content)
+    text = text_of(content)
     newline = "\r\n" if "\r\n" in text else "\n"
     if (result := edited(re.sub("\r\n?", "\n", text), wanted)) is None:
         what = "the stack file's YAML is too unusual for this edit"
