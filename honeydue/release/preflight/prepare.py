@@ -17,7 +17,6 @@ from honeydue.clients.pulumi.state import State
 from honeydue.config import overrides, stacks
 from honeydue.config.changes import Config
 from honeydue.config.loading import parsing, stack_file
-from honeydue.config.loading.messages import SettingsError
 from honeydue.config.models.settings import Settings
 from honeydue.config.operation import Deploy, Operation
 from honeydue.production.hetzner.server_plan import ServerPlan, plan_servers, require_usable_cluster
@@ -152,12 +151,7 @@ def _file_of(stack: str) -> Path:
 
 
 def load_settings(in_use: Sequence[Config] = ()) -> Settings:
-    """Load and validate the current stack's settings. Raises pulumi.RunError."""
+    """Load and validate the current stack's settings. Raises OpsError."""
     stack = pulumi.get_stack()
-    try:
-        # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
-        return stack_file.validate(stack, all_config(), _file_of(stack), in_use)
-    except SettingsError as error:
-        problem = str(error)
-    # Raise outside the except block, because a chained exception could print secret values.
-    raise pulumi.RunError(problem)
+    # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
+    return stack_file.validate(stack, all_config(), _file_of(stack), in_use)
