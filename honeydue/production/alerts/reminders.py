@@ -10,7 +10,7 @@ from typing import Final
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import Record, zone_of
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, Type
 from honeydue.config import stacks
 from honeydue.config.changes import Config, value
 from honeydue.config.loading.parsing import read_services
@@ -70,7 +70,7 @@ def for_the_heartbeat(settings: Settings, previous: State, *, is_offline: bool) 
             return of_the_zone(
                 settings.config, shell, stack, lambda: zone_of(settings, optional=True).records()
             )
-    for deployment in previous.of_type(":Deployment"):
+    for deployment in previous.of_type(Type.DEPLOYMENT):
         if stored := deployment.get("metadata", {}).get("annotations", {}).get(ANNOTATION):
             return list(json.loads(stored))
     return []

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pulumi
 
 from honeydue.clients.kubernetes.client import name_in
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, Type
 from honeydue.config.hashing import content_hash
 from honeydue.health.pods import DECLARED
 
@@ -56,5 +56,5 @@ def change_cause(revision: pulumi.Input[str] | None, code: str) -> pulumi.Input[
 
 def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
     """Return a workload's metadata from Pulumi's state before this run. Empty if it is new."""
-    workloads = [*previous.of_type(":Deployment"), *previous.of_type(":CronJob")]
+    workloads = [*previous.of_type(Type.DEPLOYMENT), *previous.of_type(Type.CRON_JOB)]
     return next((item["metadata"] for item in workloads if name_in(item) == name), {})

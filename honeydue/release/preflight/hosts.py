@@ -9,7 +9,7 @@ import pulumi
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import CONSOLE, zone_of
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, Type
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.production.cloudflare.check_zone import (
@@ -34,7 +34,7 @@ def check_new_hosts(plan: Plan, previous: State, hosts: Collection[str]) -> None
     refuse_shared_hosts(records, hosts, own, is_new_stack=not previous.outputs)
     if plan.is_urgent:  # A repair and a rebuild adopt the leftovers.
         return
-    addresses = {record.get("content") for record in previous.of_type(":DnsRecord")}
+    addresses = {record.get("content") for record in previous.of_type(Type.DNS_RECORD)}
     for record in records:
         if record.name in hosts and record.content not in addresses:
             pulumi.log.warn(

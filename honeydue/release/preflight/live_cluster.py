@@ -11,7 +11,7 @@ from lightkube.resources.apps_v1 import Deployment
 from honeydue import suggest
 from honeydue.clients.kubernetes import lock
 from honeydue.clients.kubernetes.cluster import Cluster, shared_client
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, Type
 from honeydue.config import operation
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import detection
@@ -23,7 +23,7 @@ from honeydue.release.workloads import rollout
 
 def cluster_of(previous: State) -> Cluster | None:
     """Return a client of the state's cluster, or None if nothing was deployed to it yet."""
-    if previous.kubeconfig and previous.of_type(":Namespace"):
+    if previous.kubeconfig and previous.of_type(Type.NAMESPACE):
         return shared_client(previous.kubeconfig)
     return None
 

@@ -13,7 +13,7 @@ from honeydue import suggest
 from honeydue.clients.pulumi import state
 from honeydue.clients.pulumi.cli import warn_of_a_newer_cli
 from honeydue.clients.pulumi.internals import all_config, hide_abandoned_program
-from honeydue.clients.pulumi.state import State
+from honeydue.clients.pulumi.state import State, Type
 from honeydue.config import overrides, stacks
 from honeydue.config.changes import Config
 from honeydue.config.loading import parsing, stack_file
@@ -67,7 +67,7 @@ class Preflight:
     @property
     def new_hosts(self) -> set[str]:
         return self.hosts - {
-            record["name"] for record in self.production.pulumi.of_type(":DnsRecord")
+            record["name"] for record in self.production.pulumi.of_type(Type.DNS_RECORD)
         }
 
 
