@@ -7,6 +7,7 @@ thresholds.
 """
 
 from honeydue.health.expiry import Expiry, end_of_life, expiring, k3s_expiry
+from honeydue.health.findings import ANYTHING, Finding
 from honeydue.health.jobs import job_problem, runs_of
 from honeydue.health.nodes import Death, dead_nodes, node_warnings
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
@@ -21,7 +22,6 @@ from honeydue.health.pods import (
     stopped_service,
     without_ended,
 )
-from honeydue.health.problems import ANYTHING, Problem
 from honeydue.health.redis import REDIS_STANDBY, read_redis_info, redis_problems, standby_problem
 from honeydue.health.urls import OPEN, blocked_by_cloudflare
 
@@ -31,8 +31,8 @@ __all__ = [
     "REDIS_STANDBY",
     "Death",
     "Expiry",
+    "Finding",
     "Json",
-    "Problem",
     "blocked_by_cloudflare",
     "crash_warnings",
     "created",

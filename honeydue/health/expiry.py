@@ -8,8 +8,8 @@ from datetime import date, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue import suggest
+from honeydue.health.findings import Finding
 from honeydue.health.objects import Json
-from honeydue.health.problems import Problem
 
 NOTICE: Final = timedelta(days=45)
 
@@ -20,21 +20,35 @@ class Expiry(NamedTuple):
     fix: str
 
 
-def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
+def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Finding]:
     """Yield a warning for each item that has expired, or will within the NOTICE period."""
     for expiry in expiries:
         left = date.fromisoformat(expiry.day) - now.date()
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
-            yield Problem(expiry.about, symptom, f"its expiry date is {expiry.day}", expiry.fix)
+            yield Finding(
+                expiry.about,
+                symptom,
+                f"its expiry date is {expiry.day}",
+                expiry.fix,
+                critical=False,
+            )
 
 
-Reminder = tuple[str, Problem]
-"""The day from which a problem is reported, such as 2029-11-01, and that problem."""
+class Reminder(NamedTuple):
+    day: str  # from which it is a warning
+    about: str
+    symptom: str
+    cause: str
+    fix: str
 
 
-def due(reminders: Iterable[Reminder], now: datetime) -> list[Problem]:
-    return [Problem(*problem) for day, problem in reminders if day <= str(now.date())]
+def due(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
+    return [
+        Finding(about, symptom, cause, fix, critical=False)
+        for day, about, symptom, cause, fix in reminders
+        if day <= str(now.date())
+    ]
 
 
 def end_of_life(minor: int, known: Mapping[str, str]) -> date:

@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from honeydue import suggest
+from honeydue.health.findings import Finding
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
-from honeydue.health.problems import Problem
 
 LATE: Final = timedelta(minutes=10)
 """A CronJob run counts as missed if it has not started this long after its scheduled time."""
@@ -25,7 +25,7 @@ def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
     return sorted(filter(is_own, jobs), key=created)
 
 
-def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem | None:
+def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding | None:
     """Report a CronJob whose last run failed, or that has missed a run."""
     if cron_job["spec"].get("suspend"):
         return None
@@ -34,11 +34,11 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem 
     if ended and has_condition(ended[-1], "Failed"):
         cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
         retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
-        return Problem(name, "job failed", cause, retry)
+        return Finding(name, "job failed", cause, retry, critical=False)
     return _missed_run(cron_job, [job for job in runs if job not in ended], now)
 
 
-def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Problem | None:
+def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Finding | None:
     from cronsim import CronSim  # noqa: PLC0415 - the other rules need only the standard library
 
     name, spec = cron_job["metadata"]["name"], cron_job["spec"]
@@ -52,7 +52,15 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
         return None
     cause = f"it missed the run scheduled for {due:%d %b, %H:%M} UTC"
     if not active:
-        return Problem(name, "job has stopped", cause, suggest.kubectl(f"describe cronjob {name}"))
+        return Finding(
+            name,
+            "job has stopped",
+            cause,
+            suggest.kubectl(f"describe cronjob {name}"),
+            critical=False,
+        )
     stuck = active[0]["metadata"]["name"]
     cause += f", because {stuck} has not finished"
-    return Problem(name, "job has stopped", cause, suggest.kubectl(f"delete job {stuck}"))
+    return Finding(
+        name, "job has stopped", cause, suggest.kubectl(f"delete job {stuck}"), critical=False
+    )

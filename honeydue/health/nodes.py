@@ -8,8 +8,8 @@ from enum import StrEnum
 from typing import Final
 
 from honeydue import suggest
+from honeydue.health.findings import Finding
 from honeydue.health.objects import Json, has_condition
-from honeydue.health.problems import Problem
 
 UPGRADED_AT: Final = "honeydue.com/upgraded-at"
 """The Node annotation with the time at which `ops nodes upgrade` last left it up to date."""
@@ -51,15 +51,17 @@ def dead_nodes(
     return dead
 
 
-def _full_disk(node: str) -> Problem:
+def _full_disk(node: str) -> Finding:
     cause = "deleting unused images no longer frees enough space. Pods are evicted at 85 % full"
-    return Problem(f"{node}'s disk", "nearly full", cause, suggest.ops(f"nodes replace {node}"))
+    return Finding(
+        f"{node}'s disk", "nearly full", cause, suggest.ops(f"nodes replace {node}"), critical=False
+    )
 
 
-def _expiring_certificates(node: str) -> Problem:
+def _expiring_certificates(node: str) -> Finding:
     cause = "K3s renews them only when it restarts"
     fix = suggest.ops(f"nodes restart {node}")
-    return Problem(f"{node}'s K3s certificates", "expiring", cause, fix)
+    return Finding(f"{node}'s K3s certificates", "expiring", cause, fix, critical=False)
 
 
 _NODE_EVENTS: Final = {
@@ -69,11 +71,11 @@ _NODE_EVENTS: Final = {
 """The Node events to warn about, by event reason.
 
 Each value holds how long an event stays relevant (about twice the interval at which it repeats),
-and a function that builds the Problem for a node name.
+and a function that builds the finding for a node name.
 """
 
 
-def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
+def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Finding]:
     """Return what K3s and the kubelets have reported since they started, and overdue upgrades."""
     problems, unpatched = [], []
     for node in nodes:
@@ -92,11 +94,15 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
             "security fixes for K3s and the kernel take effect only with an upgrade. Update the "
             "dependencies too: docs/setup.md#update-the-dependencies"
         )
-        problems.append(Problem(", ".join(unpatched), symptom, cause, suggest.ops("nodes upgrade")))
+        problems.append(
+            Finding(
+                ", ".join(unpatched), symptom, cause, suggest.ops("nodes upgrade"), critical=False
+            )
+        )
     return problems
 
 
-def _recent_warnings(node: str, events: Iterable[Json], now: datetime) -> Iterator[Problem]:
+def _recent_warnings(node: str, events: Iterable[Json], now: datetime) -> Iterator[Finding]:
     own = [event for event in events if event["involvedObject"].get("name") == node]
     times = sorted(
         (event["lastTimestamp"], event["reason"]) for event in own if event.get("lastTimestamp")

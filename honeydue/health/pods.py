@@ -8,8 +8,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from honeydue import suggest
+from honeydue.health.findings import Finding
 from honeydue.health.objects import Json, service_of
-from honeydue.health.problems import Problem
 
 ENDED: Final = ("Succeeded", "Failed")
 """The phases of a pod that has finished or was evicted. It may stay in the API for weeks."""
@@ -73,7 +73,7 @@ def describe_restarts(pod: Json) -> str:
     return f"it has restarted {exit_count(pod)} times, and last {pod_failure(pod)}"
 
 
-def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
+def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Finding]:
     """Warn once of each workload with a pod that was OOM-killed or evicted in the last day."""
     problems = {}
     for pod in pods:
@@ -92,11 +92,13 @@ def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
             times = [last.get("finishedAt") for last in exits if last.get("reason") == "OOMKilled"]
         if any(time and now - datetime.fromisoformat(time) < timedelta(days=1) for time in times):
             fix = _how_to_make_room(name, limits)
-            problems[name] = Problem(name, f"a pod {symptom} in the last day", cause, fix)
+            problems[name] = Finding(
+                name, f"a pod {symptom} in the last day", cause, fix, critical=False
+            )
     return list(problems.values())
 
 
-def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
+def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Finding]:
     """Warn once of each Deployment with a container that ran for a while, and then crashed.
 
     Also warn of a Traefik that keeps crashing, which the other nodes hide from the URL checks.
@@ -107,12 +109,14 @@ def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Problem]:
         fix = f"to see its last log lines: {suggest.ops(f'logs {name} --previous')}"
         if name == TRAEFIK and keeps_restarting(pod, now):
             cause = f"on {pod['spec']['nodeName']}, {describe_restarts(pod)}"
-            problems[name] = Problem(name, "keeps restarting", cause, fix)
+            problems[name] = Finding(name, "keeps restarting", cause, fix, critical=False)
         owners = [owner["kind"] for owner in pod["metadata"].get("ownerReferences") or ()]
         exits = map(_last_exit, _containers(pod) if "ReplicaSet" in owners else ())
         for last in (last for last in exits if _is_a_recent_crash(last, now)):
             cause = f"it exited with code {last['exitCode']}. Exits of this pod: {exit_count(pod)}"
-            problems[name] = Problem(name, "a pod crashed in the last day", cause, fix)
+            problems[name] = Finding(
+                name, "a pod crashed in the last day", cause, fix, critical=False
+            )
     return list(problems.values())
 
 
@@ -148,7 +152,7 @@ def _last_exit(status: Json) -> Json:
     return next((state["terminated"] for state in states if state.get("terminated")), {})
 
 
-def stopped_service(deployment: Json) -> Problem | None:
+def stopped_service(deployment: Json) -> Finding | None:
     """Report a Deployment without replicas, unless the settings or the move keep it stopped."""
     annotations = deployment["metadata"].get("annotations") or {}
     wanted = json.loads(annotations.get(DECLARED, "{}")).get("replicas")
@@ -156,7 +160,7 @@ def stopped_service(deployment: Json) -> Problem | None:
         return None
     cause = f"it has 0 replicas, but its settings have {wanted}"
     name = deployment["metadata"]["name"]
-    return Problem(name, "stopped", cause, suggest.ops("status"), urgent=True)
+    return Finding(name, "stopped", cause, suggest.ops("status"))
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:

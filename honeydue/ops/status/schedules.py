@@ -15,7 +15,8 @@ from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.models.services import Services
-from honeydue.diagnostics.diagnosis import Finding, Objects
+from honeydue.diagnostics.diagnosis import Objects
+from honeydue.health.findings import Finding
 from honeydue.local.durations import ago
 
 
@@ -42,7 +43,7 @@ def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Fi
     cron_jobs = [cron_job.to_dict() for cron_job in objects.cron_jobs if _has_a_next_run(cron_job)]
     for cron_job in cron_jobs:
         if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
-            finding = replace(Finding.of(problem), critical=problem.about in services)
+            finding = replace(problem, critical=problem.about in services)
             own = health.runs_of(cron_job, runs)
             if own and health.has_condition(own[-1], "Failed"):
                 finding = _with_log(finding, objects.jobs[runs.index(dict(own[-1]))], cluster)

@@ -17,7 +17,6 @@ from honeydue.config.loading.parsing import read_services
 from honeydue.config.models import services
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.health import Problem
 from honeydue.health.expiry import Reminder
 from honeydue.health.records import is_ours
 from honeydue.production.cloudflare.check_zone import Owner, other_hosts
@@ -49,7 +48,7 @@ def of_the_zone(
         )
         remove = shell.command("pulumi", "config rm honeydue:move")
         fix = f"delete the old servers and their DNS records, then: {remove} && {deploy}"
-        return [(str(moved + CLEAN_UP_AFTER), Problem("the move", "not cleaned up", cause, fix))]
+        return [Reminder(str(moved + CLEAN_UP_AFTER), "the move", "not cleaned up", cause, fix)]
     own = Owner(value(config, "honeydue:cluster.name") or stacks.cluster(stack), stack)
     if not hosts or other_hosts(records, own, hosts, value(config, "honeydue:dns.zone")):
         return []
@@ -59,7 +58,7 @@ def of_the_zone(
     if value(config, "honeydue:dns.manageZone") in (False, "false"):
         edits.append("config rm --path honeydue:dns.manageZone")
     fix = " && ".join([*(shell.command("pulumi", edit) for edit in edits), deploy])
-    return [(str(date.min), Problem("the zone", "not encrypted", cause, fix))]
+    return [Reminder(str(date.min), "the zone", "not encrypted", cause, fix)]
 
 
 def for_the_heartbeat(settings: Settings, previous: State, *, is_offline: bool) -> list[Reminder]:

@@ -105,7 +105,7 @@ class World:
             self.now += MINUTE
             self.log += [(self.now, self.status)] * self.users_per_minute
             found = Monitor(CONFIG, self.get).problems(self.now)
-            own = [problem for problem in found if problem.urgent == urgent]
+            own = [problem for problem in found if problem.critical == urgent]
             alert = self.urgent_alert if urgent else self.warning_alert
             pings += alert.pings(own, {problem.hides for problem in found})
         return ["" if is_success else text for is_success, text in pings]

@@ -45,7 +45,7 @@ def reported(prod: FakeProduction) -> list[str]:
     assert not any(finding["critical"] for finding in found)
     monitor = Monitor(replace(CONFIG, reminders=for_the_pod(prod)), World().get)
     alerts = [item for item in monitor.problems(datetime.now(UTC)) if item.symptom in symptoms]
-    assert [(item.cause, item.urgent) for item in alerts] == [(f["cause"], False) for f in found]
+    assert [(item.cause, item.critical) for item in alerts] == [(f["cause"], False) for f in found]
     return [finding["fix"] for finding in found]
 
 

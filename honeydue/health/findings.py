@@ -1,0 +1,68 @@
+"""The result of a health rule, for deploys, `ops status` and the alerts."""
+
+from __future__ import annotations
+
+from dataclasses import KW_ONLY, dataclass
+from enum import IntEnum, auto
+from typing import Final
+
+ANYTHING: Final = "*"
+
+
+class Kind(IntEnum):
+    """What a finding is about, in causal order: each kind can explain those after it.
+
+    release/report/next_steps.py chooses the fix for the kinds that have none of their own.
+    """
+
+    ACCESS = auto()
+    """This machine cannot reach Pulumi's backend or the cluster."""
+    STATE = auto()
+    SERVER = auto()
+    """A server is lost or powered off, or the cluster is incomplete. It has no fix of its own."""
+    NODE = auto()
+    MOVE = auto()
+    """The cluster with the users is stopped, probably by an interrupted move."""
+    DEPENDENCY = auto()
+    """The rank of a POD or RELEASE finding about Redis or Traefik."""
+    UNFINISHED = auto()
+    """A run has failed or was interrupted. It has no fix of its own."""
+    DRIFT = auto()
+    """Production differs from Pulumi's state. It has no fix of its own."""
+    POD = auto()
+    """The platform cannot run a service, for example because its image cannot be pulled."""
+    RELEASE = auto()
+    """A service's own code or settings fail. It has no fix of its own."""
+    ROUTE = auto()
+    """A public URL reaches no pod. It has no fix of its own."""
+    OTHER = auto()
+    """A problem that neither explains another, nor is explained by one."""
+    STOPPED = auto()
+    """The settings keep a public service stopped."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """One problem with a service, node or URL. Its text never contains a secret."""
+
+    about: str
+    symptom: str  # like a Kubernetes reason
+    cause: str
+    fix: str = ""
+    critical: bool = True
+    """Users or data are at risk. The heartbeat then raises the urgent alert."""
+    hides: str = ""
+    """If a measurement has failed, the subject whose problems may have gone unseen, or ANYTHING."""
+    _: KW_ONLY
+    message: str = ""  # the evidence, such as Kubernetes's own message
+    permanent: bool = False  # waiting will not help
+    unknown: bool = False  # the check itself could not run
+    kind: Kind = Kind.OTHER
+    service: str = ""  # the affected service, for the kinds POD and RELEASE
+    pods: tuple[str, ...] = ()
+    log: tuple[str, ...] = ()  # the last lines of the first pod
+
+    @property
+    def title(self) -> str:
+        many = f" ({len(self.pods)} pods)" if len(self.pods) > 1 else ""
+        return f"{self.about}: {self.symptom}{many}"
