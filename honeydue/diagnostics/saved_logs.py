@@ -18,7 +18,7 @@ from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue import health
 from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes, path
-from honeydue.clients.kubernetes.log_lines import Mask, masking
+from honeydue.clients.kubernetes.log_lines import masking
 from honeydue.clients.kubernetes.objects import (
     container_statuses,
     is_true,
@@ -31,6 +31,7 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import PRE_DEPLOY
 from honeydue.local import threads
 from honeydue.local.local_files import POD_LOGS, local_folder, save_file
+from honeydue.local.masking import Mask
 from honeydue.local.waiting import Report
 
 LINES: Final = 5000

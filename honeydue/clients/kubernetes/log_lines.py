@@ -3,21 +3,15 @@
 from __future__ import annotations
 
 import base64
-import json
 import re
-from collections.abc import Callable, Iterator
 from typing import Final
-from urllib.parse import quote, quote_plus
 
 from lightkube.resources.core_v1 import Secret
 
 from honeydue.clients.kubernetes.client import Kubernetes
 from honeydue.clients.kubernetes.objects import name_of
+from honeydue.local.masking import Mask, mask_of
 
-Mask = Callable[[str], str]
-_MIN_LENGTH: Final = 6  # characters; shorter values, such as a port or "true", are not masked
-_CREDENTIALS: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
-_GO_ESCAPES: Final = str.maketrans({"&": r"\u0026", "<": r"\u003c", ">": r"\u003e"})
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
 # The kubelet returns its own errors with status 200. Unlike log lines, they have no timestamp.
 _CONTAINER_LINE: Final = re.compile(r"(?m)^\d{4}-\S+ (.*\S.*)")
@@ -54,38 +48,12 @@ def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) ->
 
 
 def masking(cluster: Kubernetes) -> Mask:
-    """Return a function that masks credentials in URLs and the application's Secret values."""
-    values = {line for secret in cluster.all(Secret) for line in _secret_lines(secret)}
-    encodings = {encoded for value in values for encoded in _encodings(value)}
-    known = re.compile("|".join(map(re.escape, sorted(encodings, key=len, reverse=True))))
-
-    def mask(text: str) -> str:
-        if values:
-            text = known.sub("[secret]", text)
-        return sanitize(_CREDENTIALS.sub(r"\1:[secret]", text))
-
-    return mask
-
-
-def _secret_lines(secret: Secret) -> Iterator[str]:
-    for key, value in (secret.data or {}).items():
+    """Return a function that sanitizes a line, and masks the application's Secret values."""
+    mask = mask_of(
+        base64.b64decode(value).decode(errors="replace")
+        for secret in cluster.all(Secret)
+        for key, value in (secret.data or {}).items()
         # The backup Secrets also hold non-secret values, such as the database name.
-        if name_of(secret).startswith("database-") and not re.search("PASSWORD|KEY", key):
-            continue
-        for line in base64.b64decode(value).decode(errors="replace").splitlines():
-            if len(line.strip()) >= _MIN_LENGTH and not line.startswith("-----"):
-                yield line.strip()
-
-
-def _encodings(value: str) -> set[str]:
-    """Return the value in its plain, JSON-escaped and URL-encoded forms."""
-    in_json = json.dumps(value, ensure_ascii=False)[1:-1]
-    return {
-        value,
-        in_json,
-        in_json.translate(_GO_ESCAPES),
-        json.dumps(value)[1:-1],
-        quote(value),
-        quote(value, safe=""),
-        quote_plus(value),
-    }
+        if not name_of(secret).startswith("database-") or re.search("PASSWORD|KEY", key)
+    )
+    return lambda text: sanitize(mask(text))

@@ -6,9 +6,8 @@ no secret appears on a command line or on disk.
 
 from __future__ import annotations
 
-import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
@@ -80,17 +79,3 @@ def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
 def tool_error(command: Sequence[str], output: str) -> BuildError:
     what = " ".join(takewhile(lambda word: not word.startswith("-"), command[:3]))
     return BuildError(f"{what} failed", "see the output above", output, tool=command[0])
-
-
-def masked(output: str, secret: Mapping[str, str]) -> str:
-    """Return the output with the secrets masked.
-
-    Each line of a secret is masked separately, because docker prefixes lines with a timestamp.
-    Each long word is also masked, because a build step may print only part of a secret, such as the
-    token in an .npmrc file. Very short lines, such as `}`, reveal nothing and are kept.
-    """
-    values = "\n".join(secret.values())
-    parts = {*re.findall(r"\S.{2,}\S", values), *re.findall(r"[\w+/-]{16,}", values)}
-    for part in sorted(parts, key=len, reverse=True):
-        output = output.replace(part, "[secret]")
-    return output
