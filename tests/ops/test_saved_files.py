@@ -13,7 +13,7 @@ import pytest
 
 from honeydue.config.loading.messages import QUOTE, InvalidSetting, SettingsError
 from honeydue.config.loading.parsing import parse
-from honeydue.config.models.services import Build
+from honeydue.config.models.service_parts import Build
 from honeydue.errors import OpsError
 from honeydue.local import processes
 from honeydue.ops.pulumi import passphrase

@@ -12,7 +12,8 @@ from honeydue.config.loading.messages import remove_command, set_command
 from honeydue.config.loading.plaintext import has_a_secret
 from honeydue.config.models import services
 from honeydue.config.models.base import Error, Place
-from honeydue.config.models.services import ALL, Service
+from honeydue.config.models.service_config import ALL
+from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.variables import references
 from honeydue.errors import NEXT_LINE

@@ -7,7 +7,7 @@ from typing import Any
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import ENVIRONMENT, SECRETS, SERVICES, Config, value
 from honeydue.config.loading.plaintext import has_a_secret
-from honeydue.config.models.services import ALL
+from honeydue.config.models.service_config import ALL
 from honeydue.release.history.history import History
 
 

@@ -13,7 +13,8 @@ from honeydue.clients.kubernetes.client import PULL_SECRET
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config.hashing import content_hash, keyed_hash
 from honeydue.config.models import services
-from honeydue.config.models.services import ALL, Service
+from honeydue.config.models.service_config import ALL
+from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.production.application.pods import CA_FILE, PodConfiguration, text_files
 from honeydue.production.kubernetes.manifests import encoded, metadata, name_of
