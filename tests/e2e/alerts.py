@@ -30,4 +30,4 @@ def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str
 def shorten_the_interval(operator: Operator) -> None:
     """Call this before the first deploy. A normal deploy may then raise an alert."""
     set_constant(operator, "honeydue.production.alerts.monitor.INTERVAL_SECONDS", 15)
-    set_constant(operator, "honeydue.production.alerts.monitor.PING_GAP_SECONDS", 1)
+    set_constant(operator, "honeydue.production.alerts.healthchecks.PING_GAP_SECONDS", 1)

@@ -13,8 +13,9 @@ from urllib.error import HTTPError
 
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.urls import request_headers
+from honeydue.production.alerts.healthchecks import Alert
 from honeydue.production.alerts.heartbeat import CLUSTER_RULES, NAMESPACE_RULES
-from honeydue.production.alerts.monitor import Alert, Monitor, MonitorConfig
+from honeydue.production.alerts.monitor import Monitor, MonitorConfig
 
 START = datetime(2027, 1, 5, 12, tzinfo=UTC)
 MINUTE = timedelta(minutes=1)

@@ -11,7 +11,7 @@ from werkzeug.utils import redirect
 from werkzeug.wrappers import Response
 
 from honeydue.ops.moving import trial
-from honeydue.production.alerts import monitor
+from honeydue.production.alerts import web
 from rehearsal.clouds.http import Listener
 from tests.support.fake_production import HOST, FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -70,6 +70,6 @@ def test_the_heartbeat_judges_the_other_host(status: int) -> None:
 
     listener = Listener(site).start()
     url, mirrors = f"{listener.url}/version", {HOST: f"{listener.url}/main"}
-    problem = monitor.check_url("api", url, [], False, is_required=True, mirrors=mirrors)
+    problem = web.check_url("api", url, [], False, is_required=True, mirrors=mirrors)
     listener.stop()
     assert bool(problem) == (status == 500)

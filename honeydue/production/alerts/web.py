@@ -1,0 +1,89 @@
+"""The heartbeat's requests to the internet, with the standard library alone."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from http.client import HTTPException  # noqa: TID251 - the image has no httpx
+from typing import Any, Final
+from urllib import request
+from urllib.error import HTTPError
+
+from honeydue import suggest
+from honeydue.health import Finding, urls
+
+TIMEOUT_SECONDS: Final = 10
+USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.
+
+
+def reason_of(error: Exception) -> str:
+    """Describe an error without its message, which could contain a URL or a response."""
+    if isinstance(error, HTTPError):
+        error.close()
+        return f"HTTP {error.code}"
+    return type(getattr(error, "reason", error)).__name__
+
+
+class _Redirects(request.HTTPRedirectHandler):
+    """Remembers the status of the first redirect."""
+
+    def __init__(self, *, follows: bool) -> None:
+        self.first = 0
+        self._follows = follows
+
+    def redirect_request(self, req: Any, fp: Any, code: int, *rest: Any, **named: Any) -> Any:
+        redirected = super().redirect_request(req, fp, code, *rest, **named)
+        if redirected:  # urllib drops the Content-Type, which marks our requests.
+            redirected.add_header("Content-Type", req.get_header("Content-type"))
+        self.first = self.first or code
+        return redirected if self._follows else None
+
+
+def check_url(
+    service: str,
+    url: str,
+    expected: Sequence[int],
+    password: bool,
+    *,
+    is_required: bool = False,
+    logs_in: bool = False,
+    mirrors: Mapping[str, str] | None = None,
+) -> Finding | None:
+    """Request a public URL through Cloudflare, as a user would. See `urls.UrlCheck`."""
+    login = os.environ.get("LOGIN_HEADER", "") if logs_in else ""
+    check = urls.UrlCheck(
+        service, url, expected, password, is_required, logs_in, login, mirrors=mirrors or {}
+    )
+    response = _request(check)
+    if mirror := urls.on_the_other_host(check, response):
+        response = _request(mirror)
+    verdict = urls.judge(check, response)
+    if verdict.error:
+        return Finding(url, "fails", verdict.error, suggest.ops("status"))
+    if not verdict.unchecked:
+        return None
+    fix = verdict.fix or suggest.ops("status")
+    return Finding(url, "not checked", verdict.unchecked, fix, hides=url, critical=False)
+
+
+def _request(check: urls.UrlCheck) -> urls.UrlResponse:
+    redirects = _Redirects(follows=not check.is_required)
+    opener = request.build_opener(redirects, request.HTTPCookieProcessor())
+    url = urls.uncached(check.url) if check.is_required else check.url
+    get = request.Request(url, headers=USER_AGENT | urls.request_headers(check.header))
+    try:
+        response = opener.open(get, timeout=TIMEOUT_SECONDS)
+    except HTTPError as error:
+        response = error
+    except (OSError, HTTPException) as error:
+        return urls.UrlResponse(
+            first=redirects.first, last=0, error=f"no response: {reason_of(error)}"
+        )
+    with response:
+        body = response.read(100_000) if response.status in (403, 429) else b""
+        return urls.UrlResponse(
+            first=redirects.first or response.status,
+            last=response.status,
+            headers={name.lower(): value for name, value in response.headers.items()},
+            body=body.decode(errors="replace"),
+        )
