@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum, auto
-from typing import Final
+from typing import Final, NamedTuple
 
 ANYTHING: Final = "*"
 
@@ -66,3 +66,10 @@ class Finding:
     def title(self) -> str:
         many = f" ({len(self.pods)} pods)" if len(self.pods) > 1 else ""
         return f"{self.about}: {self.symptom}{many}"
+
+
+class Fact(NamedTuple):
+    """A line in the overview of `ops status`, such as `database   saved 5 h ago`."""
+
+    name: str
+    text: str

@@ -6,18 +6,10 @@ import re
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import (
-    Field,
-    field_validator,
-)
+from pydantic import Field, field_validator
 
 from honeydue.config.models import validators
-from honeydue.config.models.base import (
-    Boolean,
-    Integer,
-    Section,
-    exact_text,
-)
+from honeydue.config.models.base import Boolean, Integer, Section, exact_text
 from honeydue.config.models.service_parts import (
     AbsolutePath,
     Build,

@@ -5,12 +5,7 @@ from __future__ import annotations
 import posixpath
 from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import (
-    AfterValidator,
-    BeforeValidator,
-    Field,
-    model_validator,
-)
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from honeydue.config.hashing import content_hash
 from honeydue.config.models import validators

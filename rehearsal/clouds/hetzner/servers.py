@@ -16,14 +16,7 @@ from typing_extensions import TypedDict
 from rehearsal.clouds.hetzner import addresses
 from rehearsal.clouds.hetzner.cloud import LIST_QUERY, Cloud, Labels, actions, get, is_busy, listed
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
-from rehearsal.clouds.hetzner.offers import (
-    IMAGES,
-    LOCATIONS,
-    Record,
-    pick,
-    pricing,
-    server_types,
-)
+from rehearsal.clouds.hetzner.offers import IMAGES, LOCATIONS, Record, pick, pricing, server_types
 from rehearsal.clouds.http import Call, Reply, State
 
 # Stored server fields that the API does not return.

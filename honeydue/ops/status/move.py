@@ -1,0 +1,89 @@
+"""Checks during and after a move from the old cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from honeydue import health, suggest
+from honeydue.clients.kubernetes.objects import annotation, in_app_namespace, name_of, replicas_of
+from honeydue.config.models import services
+from honeydue.errors import OpsError
+from honeydue.health.expiry import due
+from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.ops.status.lines import Line
+from honeydue.ops.status.readings import Readings
+from honeydue.production.alerts import reminders
+from honeydue.production.cloudflare.move_records import cluster_with_the_users
+from honeydue.release.planning.advice import Advice, Step
+from honeydue.release.preflight.move_state import STOPPED_AT, workers
+
+
+def check(readings: Readings) -> Iterator[Line]:
+    """Say which cluster the public URLs lead to, because no other check reads the old one."""
+    settings = readings.stack.settings
+    if not settings.get("honeydue:move"):
+        return
+    try:
+        records = settings.cloudflare(optional=True).records()
+    except OpsError:  # The check of the DNS records reports this.
+        return
+    has_users = cluster_with_the_users(services.hosts(settings.services.values()), records) == "new"
+    if has_users:
+        yield Fact("move", f"this cluster has the users; to return: {suggest.ops('move --back')}")
+    else:
+        yield Fact("move", f"the old cluster has the users, until you run: {suggest.ops('move')}")
+    if not (readings.running_command or readings.history.switch):
+        yield from _paused_site(readings, has_users=has_users)
+        yield from _misplaced_workers(readings, has_users=has_users)
+
+
+def _paused_site(readings: Readings, *, has_users: bool) -> Iterator[Finding]:
+    """Report a move that was killed in its pause. Only the URLs show that of the old cluster."""
+    failing = {
+        result.service_name for result in readings.url_results if result.error and result.connected
+    }
+    names = ", ".join(sorted(failing))
+    cause = f"the old cluster has the users, but does not serve {names}, as in an interrupted move"
+    if has_users:
+        failing &= {
+            name_of(deployment)
+            for deployment in readings.objects.deployments
+            if annotation(deployment, STOPPED_AT) and not replicas_of(deployment)
+        }
+        cause = "this cluster has the users, but an interrupted move has stopped it"
+    if failing:
+        steps = [
+            Step("to serve the users from the new cluster", suggest.ops("move")),
+            Step("to serve them from the old cluster", suggest.ops("move", back=True)),
+        ]
+        fix = Advice(steps, is_decision=True).render()
+        yield Finding("the move", "the site is down", cause, fix, kind=Kind.MOVE)
+
+
+def _misplaced_workers(readings: Readings, *, has_users: bool) -> Iterator[Finding]:
+    """Report the workers that an interrupted or forced move has left stopped, or running."""
+    wanted = [name for name in workers(readings.services) if readings.services[name].replicas]
+    for deployment in filter(in_app_namespace, readings.objects.deployments):
+        name, is_running = name_of(deployment), bool(replicas_of(deployment))
+        if name not in wanted or health.stopped_service(deployment.to_dict()):  # That is drift.
+            continue
+        if has_users and not is_running:
+            cause = f"this cluster has the users, but {name} is stopped"
+            yield Finding("the move", "unfinished", cause, suggest.ops("move"))
+        elif is_running and not has_users:
+            cause = f"the old cluster has the users, but {name} runs in this one"
+            yield Finding("the move", "unfinished", cause, suggest.ops("move", back=True))
+
+
+def clean_up(readings: Readings) -> Iterator[Line]:
+    settings = readings.stack.settings
+    with suppress(OpsError):  # The check of the records reports that.
+        found = reminders.of_the_zone(
+            settings.written(),
+            suggest.Shell.current(),
+            readings.stack.name,
+            lambda: settings.cloudflare(optional=True).records(),
+        )
+        yield from due(found, datetime.now(UTC))

@@ -1,0 +1,74 @@
+"""Checks of the pods."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+from honeydue import health, suggest
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
+from honeydue.diagnostics.diagnosis import diagnose, is_one_off
+from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.health.pods import TRAEFIK
+from honeydue.local.durations import ago
+from honeydue.ops.status.lines import Line
+from honeydue.ops.status.readings import Readings
+
+
+def one_offs(readings: Readings, _: Cluster) -> Iterator[Line]:
+    for pod in filter(is_one_off, readings.objects.pods):
+        if status_of(pod).phase in ("Pending", "Running"):
+            began = created(pod)
+            yield Fact("in progress", f"the pod {name_of(pod)}, started {ago(began)}")
+            if datetime.now(UTC) - began > timedelta(hours=12):
+                cause = "it may have been abandoned, and it prevents its node from being drained"
+                fix = suggest.kubectl(f"delete pod {name_of(pod)}")
+                yield Finding(name_of(pod), "still running", cause, fix, critical=False)
+
+
+def check(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+    findings = diagnose(readings.objects)
+    explained = {health.REDIS_STANDBY, *(finding.about for finding in findings)}
+    findings += _unavailable(readings, explained)
+    if not findings:
+        return
+    mask = masking(cluster)
+    for finding in findings:
+        log: tuple[str, ...] = ()
+        if finding.critical and finding.pods:
+            log = last_log_lines(cluster, finding.pods[0], mask)
+        yield replace(
+            finding,
+            message=mask(finding.message),
+            log=log,
+            critical=finding.critical and not readings.is_in_maintenance,
+        )
+
+
+def killed(readings: Readings, _: Cluster) -> Iterator[Line]:
+    pods = [
+        pod.to_dict()
+        for pod in readings.objects.pods
+        if in_app_namespace(pod) or label(pod) == TRAEFIK
+    ]
+    now = datetime.now(UTC)
+    return health.resource_warnings(pods, now) + health.crash_warnings(pods, now)
+
+
+def _unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
+    """Report the Deployments that have no ready pod.
+
+    Skip those in `explained`, for which a more specific problem was already found.
+    """
+    pods = [pod.to_dict() for pod in readings.objects.pods]
+    for deployment in filter(in_app_namespace, readings.objects.deployments):
+        name = name_of(deployment)
+        if name not in explained and health.is_unavailable(
+            deployment.to_dict(), pods, datetime.now(UTC)
+        ):
+            fix = suggest.kubectl(f"describe deployment {name}")
+            cause = "none of its pods is ready"
+            yield Finding(name, "unavailable", cause, fix, kind=Kind.POD, service=name)

@@ -1,0 +1,132 @@
+"""Checks of the deployed release, Pulumi's state and the stack file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from honeydue import suggest
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.config import changes, stacks
+from honeydue.config.loading import messages, parsing
+from honeydue.config.loading.secrecy import encrypted_settings, secrecy
+from honeydue.config.models import services
+from honeydue.errors import OpsError
+from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.local.durations import ago
+from honeydue.ops.pulumi.backend import UpdateSummary
+from honeydue.ops.status.lines import Line, unreachable
+from honeydue.ops.status.readings import Readings
+from honeydue.ops.vendors import images
+from honeydue.release.history.origin import Origin
+from honeydue.release.planning.dangers import missed_changes
+from honeydue.release.preflight.replacement import refuse_a_taint
+from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
+
+
+def taints(readings: Readings) -> Iterator[Line]:
+    try:
+        refuse_a_taint(readings.state.resources)
+    except OpsError as error:
+        yield Finding(
+            "Pulumi's state", "tainted", error.what, error.fix, critical=False, kind=Kind.STATE
+        )
+
+
+def check(readings: Readings) -> Iterator[Line]:
+    history = readings.history
+    if deployed := history.deployed:
+        age = ago(datetime.fromisoformat(deployed.time))
+        yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
+        if deployed.action == "rollback":
+            yield Fact(
+                "", f"it returned to revision {deployed.source}; see `{suggest.ops('releases')}`"
+            )
+    if readings.running_command:
+        yield Fact("in progress", str(readings.running_command))
+        if history.is_partly_applied:
+            run, cause = history.unfinished[-1], "its command still holds the lock"
+            about = f"the {run.action}, {run}"
+            yield Finding(about, "unfinished", cause, WAIT_FOR_THE_LOCK, unknown=True)
+    elif not history.unfinished:  # Otherwise `next_steps` reports the unfinished revision.
+        yield from _unfinished_update(readings)
+
+
+def _unfinished_update(readings: Readings) -> Iterator[Finding]:
+    last = next((run for run in readings.updates if _changes_the_state(run)), None)
+    has_failed = last and (last.kind, last.result) == ("update", "failed")
+    if has_failed or readings.state.pending:
+        cause = "the update failed or was interrupted, so it may be only partly applied"
+        yield Finding("a Pulumi update", "unfinished", cause, critical=False, kind=Kind.UNFINISHED)
+    elif last and last.kind == "refresh":
+        cause = "it recorded drift in the Pulumi state, and no update has reverted that drift yet"
+        yield Finding("`pulumi refresh`", "not applied", cause, unknown=True, kind=Kind.DRIFT)
+
+
+def _changes_the_state(run: UpdateSummary) -> bool:
+    if run.kind == "refresh":
+        return bool(set(run.resource_changes or ()) - {"same"})
+    return run.kind == "update"
+
+
+def stopped_site(readings: Readings) -> Iterator[Line]:
+    """No URL of a stopped service is requested. The fix restores its last number of replicas."""
+    newest_first = readings.history.releases_of(reversed(readings.history.kept))
+    for name in services.stopped_sites(readings.services):
+        path = f"{changes.SERVICES}.{name}.replicas"
+        counts = (changes.value(old.settings, path) for old in newest_first)
+        count = next((count for count in counts if count != 0), None) or 1
+        start = suggest.pulumi(f"config set --path {path} {count}")
+        fix = f"to start it: {start} && {suggest.ops('deploy --settings-only')}"
+        cause = "its settings have `replicas: 0`, and without pods its users get error 503"
+        yield Finding(name, "stopped", cause, fix, critical=False, kind=Kind.STOPPED)
+
+
+def stack_file(readings: Readings) -> Iterator[Line]:
+    """Report the settings in which the stack file differs from production."""
+    history, stack = readings.history, readings.stack
+    if not history.deployed_release:
+        return
+    file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
+    if not (change := changes.difference(history.config, file)):
+        return
+    paths, encrypted = [], encrypted_settings(stack.settings.written())
+    for path, new in change.items():
+        name = changes.short_name(path)
+        is_shown = changes.is_commit(path) and secrecy(path, [new], encrypted) == "plain"
+        paths.append(f"{name} to {new}" if is_shown else name)
+    cause = f"the next deploy will change {', '.join(paths[:5])}"
+    if len(paths) > 5:
+        cause += " …"
+    fix = f"to review the changes: {suggest.pulumi('preview')}"
+    if missed := list(missed_changes(history, file, Origin.of(stack.folder))):
+        revision, _ = missed[0]
+        cause += f", and revert revision {revision.number} by {revision.user}"
+        fix = suggest.git_pull()
+    yield Finding(
+        stack.settings.file.name,
+        f"differs from {stacks.title(stack.name).lower()}",
+        cause,
+        fix,
+        critical=False,
+    )
+
+
+def plaintext_secrets(readings: Readings) -> Iterator[Line]:
+    for error in parsing.encryption_errors(readings.stack.settings.written()):
+        problem = messages.explain(error, readings.stack.name)
+        yield Finding(
+            problem.setting, "do not commit", f"it {problem.cause}", problem.fix, critical=False
+        )
+
+
+def missing_images(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+    try:
+        missing = images.lost_in_use(readings.stack, cluster)
+    except OpsError as error:
+        yield unreachable("the registry", error, critical=False)
+        return
+    for image in missing:
+        name = image.rpartition("/")[2].partition("@")[0]
+        cause = "this image is no longer in the registry, so new nodes cannot pull it"
+        yield Finding(name, "image is missing", cause, suggest.ops("rebuild"), critical=False)

@@ -1,0 +1,115 @@
+"""Checks of the vendors' APIs, the servers, the firewall and the nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from honeydue import health, suggest
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import name_of
+from honeydue.clients.pulumi.state import Type
+from honeydue.config.versions import SUPPORTED_UNTIL
+from honeydue.errors import OpsError
+from honeydue.health.findings import Finding, Kind
+from honeydue.health.pods import TRAEFIK
+from honeydue.local.durations import ago
+from honeydue.ops.cluster import survey
+from honeydue.ops.status.lines import Line, unreachable
+from honeydue.ops.status.readings import Readings, Source
+from honeydue.ops.vendors import firewall
+from honeydue.production.alerts.expiries import expiries
+
+
+def unreachable_sources(readings: Readings) -> Iterator[Line]:
+    for source, error in readings.errors.items():
+        if source is not Source.CLUSTER:
+            finding = unreachable(source.value, error, critical=source is not Source.HETZNER)
+            yield replace(finding, kind=Kind.ACCESS if source is Source.STATE else Kind.OTHER)
+
+
+def check(readings: Readings) -> Iterator[Line]:
+    if not readings.has_state:
+        return
+    found = list(survey.findings(readings.stack, readings.survey))
+    yield from found
+    if not found and (error := readings.errors.get(Source.CLUSTER)):
+        yield _unreachable_cluster(readings, error)
+
+
+def _unreachable_cluster(readings: Readings, error: OpsError) -> Finding:
+    cause = "" if readings.survey.hetzner_error else "its servers are running"
+    fix = "docs/troubleshooting.md#access"
+    if address := firewall.blocked_address(readings.stack):
+        cause = f"the firewall does not allow this machine ({address})"
+        fix = suggest.ops("allow-ip")
+    return Finding(
+        "the cluster", "no response", cause, fix, message=error.what, unknown=True, kind=Kind.ACCESS
+    )
+
+
+def undeclared_rules(readings: Readings) -> Iterator[Line]:
+    if not readings.has_state or readings.survey.hetzner_error:
+        return
+    try:
+        rules = firewall.undeclared_rules(readings.stack)
+    except OpsError as error:
+        yield unreachable("the firewall", error, critical=False)
+        return
+    if rules:
+        cause = "; ".join(rules)
+        yield Finding("the firewall", "undeclared rule", cause, critical=False, kind=Kind.DRIFT)
+
+
+def maintenance(readings: Readings, _: Cluster) -> Iterator[Line]:
+    plan = readings.maintenance
+    if error := readings.forged:
+        yield Finding(
+            "ConfigMap node-maintenance", "invalid", error.what, error.fix, critical=False
+        )
+    if plan and not readings.is_in_maintenance:
+        cause = f"it started {ago(plan.began)} and has not finished"
+        fix = suggest.ops(f"nodes {plan.command}")
+        yield Finding(f"`nodes {plan.command}`", "unfinished", cause, fix, kind=Kind.NODE)
+
+
+def cordoned_nodes(readings: Readings, _: Cluster) -> Iterator[Line]:
+    in_maintenance = readings.maintenance.steps if readings.maintenance else ()
+    for node in readings.nodes:
+        if node.cordoned and not node.problem and node.name not in in_maintenance:
+            fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
+            cause = "no new pods will be scheduled on it"
+            yield Finding(node.name, "cordoned", cause, fix, critical=False)
+
+
+def warnings_and_expiries(readings: Readings, _: Cluster) -> Iterator[Line]:
+    now = datetime.now(UTC)
+    nodes = [node.to_dict() for node in readings.objects.nodes]
+    events = [event.to_dict() for event in readings.objects.events]
+    kubeconfigs = {
+        name.removeprefix("kubeconfig-"): text
+        for name, text in readings.stack.outputs().items()
+        if name.startswith("kubeconfig-")
+    }
+    dates = list(expiries(readings.history.config, kubeconfigs, suggest.Shell.current()))
+    dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
+    return [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]
+
+
+def traefik(readings: Readings, _: Cluster) -> Iterator[Line]:
+    """Report a deleted Traefik, or pods with outdated settings (see traefik_values.py)."""
+    found = [item for item in readings.objects.daemon_sets if name_of(item) == TRAEFIK]
+    if not found and readings.state.entries(Type.CHART_CONFIG):
+        cause = "the cluster has no DaemonSet traefik, so no node accepts requests"
+        yield Finding("Traefik", "missing", cause, kind=Kind.DRIFT)
+    for daemon_set in found:
+        status = daemon_set.status
+        old = status.desiredNumberScheduled - (status.updatedNumberScheduled or 0) if status else 0
+        if old > 0:
+            cause = (
+                f"{old} nodes still need a Traefik restart. The other nodes will serve traffic "
+                "during each restart"
+            )
+            fix = suggest.ops("nodes upgrade")
+            yield Finding("Traefik", "old settings", cause, fix, critical=False)

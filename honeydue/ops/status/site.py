@@ -1,0 +1,75 @@
+"""Checks of the public URLs, and of the users' requests."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.objects import is_terminating, label
+from honeydue.diagnostics import traffic
+from honeydue.diagnostics.url_checks import checks_of
+from honeydue.health import requests
+from honeydue.health.findings import Finding, Kind
+from honeydue.ops.status.lines import Line, Traffic
+from honeydue.ops.status.readings import Readings
+from honeydue.release.verification.evidence import describe_endpoints
+
+
+def skipped_logins(readings: Readings) -> Iterator[Line]:
+    if readings.has_state:
+        return
+    for check in checks_of(readings.services):
+        if check.logs_in:
+            cause = "it needs a login, which is stored in Pulumi's state"
+            yield Finding(check.url, "not checked", cause, critical=False)
+
+
+def broken_urls(readings: Readings) -> Iterator[Finding]:
+    for result in readings.url_results:
+        if result.blocked:
+            yield Finding(result.url, "not checked", result.blocked, result.fix, critical=False)
+        elif not result.connected:
+            cause = "Cloudflare is down, or this machine has no network"
+            fix = "open the URL from another network, such as on your phone"
+            yield Finding(result.url, "no response", cause, fix, message=result.error)
+        elif result.error:
+            by_pod = result.reached_cluster and result.status != 404
+            if result.timed_out and readings.survey.may_route_to_a_dead_node:
+                by_pod = False
+            name = result.service_name
+            detail = f"honeydue:services.{name}.smokeTest requires it" if result.is_required else ""
+            finding = Finding(result.url, "fails", result.error, message=detail, service=name)
+            yield replace(finding, kind=Kind.RELEASE if by_pod else Kind.ROUTE)
+
+
+def requests_of_users(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+    """Report traffic and error rates, since requests can fail while health checks pass."""
+    logged, is_complete, *_ = traffic.read(cluster, requests.WINDOW_SECONDS)
+    if not is_complete and any(service.hosts for service in readings.services.values()):
+        cause = "Traefik's access log could not be read on one or more nodes"
+        yield Finding("requests", "not checked", cause, unknown=True)
+    at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
+    for name, own in traffic.by_service(logged, readings.services).items():
+        counts = Counter[str](request.outcome for request in own)
+        failed, slow, refused = (
+            f"{counts[outcome]:,}" for outcome in ("failed", "slow", "refused")
+        )
+        total = f"{len(own):,}{at_least}"
+        limited = f"{sum(request.is_rate_limited for request in own):,}"
+        yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(own, 0.95))
+        yield from _failing_service(readings, cluster, name, own)
+
+
+def _failing_service(
+    readings: Readings, cluster: Cluster, name: str, logged: Sequence[requests.Request]
+) -> Iterator[Finding]:
+    pods = [pod for pod in readings.objects.pods if label(pod) == name and not is_terminating(pod)]
+    own = traffic.served_by(pods, logged)
+    if not (problem := requests.problem(name, own)):
+        return
+    finding = replace(problem, message="; ".join(describe_endpoints(cluster, own)))
+    if problem.critical:
+        finding = replace(finding, fix="", kind=Kind.RELEASE, service=name)
+    yield finding

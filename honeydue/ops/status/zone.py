@@ -1,0 +1,109 @@
+"""Checks of the Cloudflare zone: its SSL mode, and our DNS records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from honeydue import suggest
+from honeydue.clients.cloudflare import CONSOLE, Record
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.pulumi.state import Type
+from honeydue.config import stacks
+from honeydue.config.models.dns import DEFAULT_SSL
+from honeydue.errors import OpsError
+from honeydue.health.findings import Finding, Kind
+from honeydue.health.records import is_ours, node_of_record, public_name
+from honeydue.ops.status.lines import Line, unreachable
+from honeydue.ops.status.readings import Readings
+from honeydue.production.cloudflare.check_zone import adopting_the_mode, wrong_mode
+from honeydue.release.planning.targets import unfinished_rebuild
+
+
+def ssl_mode(readings: Readings) -> Iterator[Line]:
+    """If a URL fails, report a zone whose SSL mode cannot work with the deployed `dns.ssl`."""
+    dns = readings.history.config.get("honeydue:dns")
+    if not dns or not any(result.error for result in readings.url_results):
+        return
+    zone = readings.stack.settings.cloudflare(optional=True)
+    with suppress(OpsError):  # The check of the records reports that.
+        mode = zone.setting("ssl")
+        move = readings.history.config.get("honeydue:move") or {}
+        if not (cause := wrong_mode(move.get("ssl") or dns.get("ssl", DEFAULT_SSL), mode)):
+            return
+        steps = [
+            adopting_the_mode(mode, is_moving=bool(move)),
+            suggest.ops("deploy --settings-only"),
+        ]
+        if readings.state.entries(Type.ZONE_SETTING):
+            production = stacks.PRODUCTION
+            if readings.stack.name == production or not zone.records_of_stack(production):
+                yield Finding("the zone", "wrong SSL mode", cause, kind=Kind.DRIFT)
+                return
+            # A repair would change the mode under production.
+            steps.insert(0, suggest.pulumi("config set --path honeydue:dns.manageZone false"))
+        fix = " && ".join(steps)
+        yield Finding("the zone", "wrong SSL mode", cause, fix, kind=Kind.STATE)
+
+
+def dns_records(readings: Readings, _: Cluster) -> Iterator[Line]:
+    """Report DNS records that were added, edited, renamed or deleted.
+
+    `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.
+    """
+    planned = _records_of_ready_nodes(readings)
+    if not planned or unfinished_rebuild(readings.history):  # It will adopt and rename them.
+        return
+    zone = readings.stack.settings.cloudflare(optional=True)
+    try:
+        records = zone.records()
+    except OpsError as error:
+        yield unreachable("Cloudflare's API", error, critical=False)
+        return
+    yield from _unknown_records(readings, records)
+    yield from _edited_records(readings, records)
+    if readings.maintenance:
+        return
+    names = {record.id: record.name for record in records}
+    if changed := planned.items() - names.items():
+        cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
+        yield Finding("DNS", "changed", cause, kind=Kind.DRIFT)
+
+
+def _edited_records(readings: Readings, records: Sequence[Record]) -> Iterator[Finding]:
+    declared = {entry["id"]: entry["inputs"] for entry in readings.state.entries(Type.DNS_RECORD)}
+    for record in records:
+        for field in ("content", "proxied"):
+            actual = getattr(record, field)
+            wanted = declared.get(record.id, {}).get(field, actual)
+            if actual != wanted:
+                cause = f"{record.name} has {field} {actual} instead of {wanted}"
+                yield Finding("DNS", "edited record", cause, kind=Kind.DRIFT)
+
+
+def _unknown_records(readings: Readings, records: Sequence[Record]) -> Iterator[Finding]:
+    """Report our hosts' records that are not in the state. A comment can be copied, an ID not."""
+    entries = [*readings.state.resources, *readings.state.replaced]
+    known = {entry["id"] for entry in entries if entry["type"] == Type.DNS_RECORD}
+    hosts = {host for service in readings.services.values() for host in service.hosts}
+    if readings.stack.settings.get("honeydue:move"):  # The old cluster may still have a host.
+        hosts &= {record.name for record in records if is_ours(record)}
+    fix = f"delete it at {CONSOLE}. If you do not know who added it, see docs/stolen-laptop.md"
+    if readings.running_command or readings.state.pending or readings.history.is_stale:
+        fix = f"the state may be incomplete. Unless that is the address of one of your nodes, {fix}"
+    for record in records:
+        if record.name in hosts and record.id not in known:
+            detail = f"{record.name} {record.type} {record.content}"
+            cause = "it is not in Pulumi's state, and can receive your users' requests"
+            yield Finding("DNS", "unknown record", cause, fix, message=detail)
+
+
+def _records_of_ready_nodes(readings: Readings) -> dict[str, str]:
+    """Return the expected name of each healthy node's DNS records, by Cloudflare record ID."""
+    down = {node.name for node in readings.nodes if node.problem}
+    down.update(readings.survey.losses.replaced)
+    return {
+        entry["id"]: public_name(entry["inputs"])
+        for entry in readings.state.entries(Type.DNS_RECORD)
+        if node_of_record(entry["inputs"]) not in down
+    }
