@@ -14,7 +14,9 @@ from hcloud.servers import Server
 
 from honeydue import suggest
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
-from honeydue.clients.kubernetes.cluster import WHERE_TO_LOOK, Cluster, Node
+from honeydue.clients.kubernetes import draining
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.nodes import WHERE_TO_LOOK, Node
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
@@ -308,7 +310,7 @@ def _wait(
         return api.join_problems(names)
 
     def pods() -> list[str]:
-        return [pod for name in names for pod in api.unready_pods(name)]
+        return [pod for name in names for pod in draining.unready_pods(api, name)]
 
     left = wait_for_first_boot(
         hetzner,

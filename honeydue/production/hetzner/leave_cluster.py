@@ -19,7 +19,9 @@ from hcloud.servers import Server
 
 from honeydue import suggest
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.kubernetes.cluster import Cluster, Node, quorum_problem
+from honeydue.clients.kubernetes import draining
+from honeydue.clients.kubernetes.cluster import Cluster
+from honeydue.clients.kubernetes.nodes import Node, quorum_problem
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.diagnostics.saved_logs import Recording
@@ -42,7 +44,7 @@ def remove_node(cluster: Cluster, hetzner: Hetzner, name: str, report: Report = 
     server = hetzner.server(name)
     cluster.require_quorum_without(name, report, leaves=True)
     if is_in_service(cluster.nodes().get(name), server):
-        cluster.drain(name, report)
+        draining.drain(cluster, name, report)
         cluster.require_quorum_without(name, report, leaves=True)  # Another may have failed since.
     nodes = cluster.nodes()
     needs_its_vote = quorum_problem(nodes, name, leaves=False)

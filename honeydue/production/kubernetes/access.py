@@ -11,7 +11,8 @@ import pulumi
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.client import NAMESPACE
-from honeydue.clients.kubernetes.cluster import Cluster, Node, shared_client
+from honeydue.clients.kubernetes.cluster import Cluster, shared_client
+from honeydue.clients.kubernetes.nodes import Node
 from honeydue.clients.pulumi.internals import is_known
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.errors import UnreachableError

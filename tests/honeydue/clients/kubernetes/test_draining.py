@@ -10,6 +10,7 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
+from honeydue.clients.kubernetes import draining
 from honeydue.clients.kubernetes.client import HANDS_OVER, SYSTEM
 from honeydue.errors import NodeError
 from tests.support.fake_api import FakeApi
@@ -41,7 +42,7 @@ def test_a_drain_evicts_only_the_nodes_running_pods_and_stops_its_traefik_last(
     cluster.add_pod("failed-job", "cleanup", status={"phase": "Failed"})
     add_redis(cluster, "honeydue-2")
     before = cluster.snapshot()
-    cluster.drain("honeydue-1")
+    draining.drain(cluster, "honeydue-1")
     assert cluster.changed_since(before) == {"api-1", "coredns", "traefik-1"}
     assert cluster.requests[-1][1].endswith("/traefik-1")
     assert [node.name for node in cluster.nodes().values() if node.cordoned] == ["honeydue-1"]
@@ -56,7 +57,7 @@ def test_a_pod_that_its_budget_protects_is_never_deleted_and_keeps_its_traefik(
     cluster.later[3] = lambda: cluster.skip(3600)
     before = cluster.snapshot()
     with pytest.raises(NodeError):
-        cluster.drain("honeydue-1")
+        draining.drain(cluster, "honeydue-1")
     assert cluster.changed_since(before) == set()
 
 
@@ -68,10 +69,10 @@ def test_redis_is_never_evicted_and_a_drain_fails_until_a_rollout_has_moved_it(
     cluster.later[3] = lambda: cluster.skip(3600)
     before = cluster.snapshot()
     with pytest.raises(NodeError, match="redis-1"):
-        cluster.drain("honeydue-1")
+        draining.drain(cluster, "honeydue-1")
     assert cluster.changed_since(before) == {"redis"}
     cluster.later[cluster.clock + 3] = lambda: cluster.discard(Pod, "redis-1")
-    cluster.drain("honeydue-1")
+    draining.drain(cluster, "honeydue-1")
     assert cluster.names(Pod) == set()
 
 
@@ -79,7 +80,7 @@ def test_redis_keeps_its_pod_and_volume_on_the_only_node(cluster: FakeApi) -> No
     cluster.listed = {"honeydue-1": cluster.listed["honeydue-1"]}
     add_redis(cluster, "honeydue-1")
     before = cluster.snapshot()
-    cluster.drain("honeydue-1")
+    draining.drain(cluster, "honeydue-1")
     assert cluster.changed_since(before) == set()
 
 
@@ -90,7 +91,7 @@ def test_a_terminating_traefik_may_finish_and_its_successor_is_kept(cluster: Fak
         3: lambda: cluster.add_pod("new", "traefik", metadata=DAEMON),
         9: lambda: cluster.discard(Pod, "old", SYSTEM),
     }
-    cluster.terminate_traefik("honeydue-1")
+    draining.terminate_traefik(cluster, "honeydue-1")
     assert (cluster.clock, cluster.names(Pod, SYSTEM)) == (9, {"new"})
 
 
