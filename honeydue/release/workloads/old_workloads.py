@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from lightkube.core.client import LabelSelector
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.batch_v1 import CronJob, CronJobStatus
 from lightkube.resources.core_v1 import Node, Pod
@@ -33,24 +32,15 @@ from honeydue.clients.kubernetes.objects import (
     uid_of,
 )
 from honeydue.config.models import order
-from honeydue.config.models.services import RESERVED, RUN, Service, Services
+from honeydue.config.models.services import RUN, Service, Services
 from honeydue.errors import OpsError
 from honeydue.local.waiting import Report, wait_until
-from honeydue.production.kubernetes.manifests import DATABASE
 from honeydue.release.workloads import rollout
+from honeydue.release.workloads.scaling import OURS, is_a_service, scale
 
 JOB_SECONDS: Final = 600
 """How long a deploy waits for an old pod to exit, in addition to the pod's grace period."""
-OURS: Final[LabelSelector] = {
-    "app.kubernetes.io/part-of": "honeydue",
-    "app.kubernetes.io/managed-by": "pulumi",
-}
 _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
-
-
-def is_a_service(workload: Deployment | CronJob) -> bool:
-    """Return False for Redis, and for the backup jobs of any database."""
-    return name_of(workload) not in RESERVED and label(workload) != DATABASE
 
 
 def predecessors(cluster: Cluster, service: Service, declared: Services) -> list[str]:
@@ -132,14 +122,14 @@ def _is_old(pod: Pod, names: Collection[str]) -> bool:
 
 
 def _suspend(cluster: Cluster, name: str) -> None:
-    if cluster.find(CronJob, name):
-        cluster.patch(CronJob, name, spec={"suspend": True})
+    if cron_job := cluster.find(CronJob, name):
+        scale(cluster, cron_job, 0)
 
 
 def _stop_deployment(cluster: Cluster, name: str, report: Report) -> None:
-    if cluster.find(Deployment, name):
+    if deployment := cluster.find(Deployment, name):
         report(f"stopping {name}")
-        cluster.patch(Deployment, name, spec={"replicas": 0})
+        scale(cluster, deployment, 0)
         rollout.observed(cluster, name, report)
         _wait_for(cluster, cluster.all(Pod, labels={NAME: name, "pod-template-hash": None}), report)
 
