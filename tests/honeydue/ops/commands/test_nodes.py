@@ -1,6 +1,6 @@
 """Test the plans of `ops nodes`, and the order in which a node leaves and returns to service.
 
-tests/ops/cluster/test_node_steps.py tests when a server must not be erased.
+tests/honeydue/ops/cluster/test_node_steps.py tests when a server must not be erased.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.ops.status import faults
+from tests.honeydue.ops.status import faults
 from tests.support.fake_production import HOST, FakeProduction
 
 

@@ -1,4 +1,4 @@
-"""The advice in single situations. tests/ops/test_invariants.py follows it in many more."""
+"""The advice in single situations. ops/test_invariants.py follows it in many more."""
 
 from __future__ import annotations
 

@@ -323,7 +323,7 @@ class TwoClusters:
         try:
             self.move(back=back)
         except Killed:
-            # tests/ops/cluster/test_lock.py shows that a dead process's lock is ignored.
+            # tests/honeydue/ops/cluster/test_lock.py shows that a dead process's lock is ignored.
             self._prod.cluster.others.pop(f"configmaps/{lock.NAME}", None)
             return True
         finally:

@@ -17,7 +17,7 @@ from honeydue.production.alerts.failover import DnsFailover
 from honeydue.production.alerts.monitor import Monitor
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
-from tests.honeydue.alerts.monitored import CONFIG, MINUTE, READY, START, World, item
+from tests.honeydue.production.alerts.monitored import CONFIG, MINUTE, READY, START, World, item
 from tests.support.releases import FIRST, End, after, edited
 
 ZONE: Final = "0123456789abcdef0123456789abcdef"

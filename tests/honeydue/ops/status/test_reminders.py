@@ -14,7 +14,7 @@ from honeydue.clients.pulumi.state import State
 from honeydue.production.alerts.monitor import Monitor
 from honeydue.production.alerts.reminders import ANNOTATION, for_the_heartbeat
 from rehearsal.cluster.certificates import self_signed
-from tests.honeydue.alerts.monitored import CONFIG, World
+from tests.honeydue.production.alerts.monitored import CONFIG, World
 from tests.support import sample
 from tests.support.fake_production import CLOUDFLARE, HOST, FakeProduction
 from tests.support.fake_pulumi import read_config, secure

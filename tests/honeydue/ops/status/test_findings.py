@@ -24,8 +24,8 @@ from honeydue.production.alerts.expiries import expiries
 from honeydue.production.alerts.monitor import Monitor, MonitorConfig
 from honeydue.suggest import Shell
 from rehearsal.clouds.http import Listener
-from tests.ops.status import faults
-from tests.ops.status.faults import Fault
+from tests.honeydue.ops.status import faults
+from tests.honeydue.ops.status.faults import Fault
 from tests.support.fake_production import (
     CLOUDFLARE,
     HETZNER,

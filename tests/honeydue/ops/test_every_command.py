@@ -264,7 +264,7 @@ OWN_OPTIONS: Final = {
     "commands/test_rebuild.py": {"rebuild": "--new-keys --from-file --build --allow-danger"},
     "moving": {"init": "--from", "move": "--back --force --allow-danger"},
 }
-"""The other options of each command, by the place of their tests in tests/ops."""
+"""The other options of each command, by the place of their tests in tests/honeydue/ops."""
 
 
 def command_line(name: str, *options: str) -> str:

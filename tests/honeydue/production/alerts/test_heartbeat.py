@@ -32,7 +32,7 @@ from honeydue.suggest import Shell
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
-from tests.honeydue.alerts.monitored import CONFIG, MINUTE, START, World, item
+from tests.honeydue.production.alerts.monitored import CONFIG, MINUTE, START, World, item
 from tests.support import sampling
 
 

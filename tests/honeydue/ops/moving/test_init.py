@@ -9,7 +9,7 @@ import httpx2
 import pytest
 
 from honeydue.config import versions
-from tests.ops.moving.two_clusters import add_an_old_cluster
+from tests.honeydue.ops.moving.two_clusters import add_an_old_cluster
 from tests.support.fake_production import FakeProduction
 
 SECRET_KEY = "the-key-that-has-signed-every-session-so-far"

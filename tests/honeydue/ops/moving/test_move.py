@@ -23,7 +23,7 @@ from honeydue.ops.frame import Outcome
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.switch import Switch
 from honeydue.release.verification import streak
-from tests.ops.moving.two_clusters import (
+from tests.honeydue.ops.moving.two_clusters import (
     ADMIN,
     APEX,
     LOG,

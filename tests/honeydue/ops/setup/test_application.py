@@ -23,7 +23,7 @@ from honeydue.ops.setup import env_file, staging
 from honeydue.production.application.pods import PodConfiguration, pod_spec
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import KUBERNETES
-from tests.ops.moving.two_clusters import add_an_old_cluster
+from tests.honeydue.ops.moving.two_clusters import add_an_old_cluster
 from tests.support import sample, shipped
 from tests.support.fake_production import FakeProduction
 

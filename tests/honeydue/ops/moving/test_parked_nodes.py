@@ -1,7 +1,7 @@
 """A node that is out of DNS during a move stays out, and later returns to the right name."""
 
 from honeydue.ops.vendors import dns
-from tests.ops.moving.two_clusters import TwoClusters
+from tests.honeydue.ops.moving.two_clusters import TwoClusters
 from tests.support.fake_production import NODES, FakeProduction
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from honeydue.clients.kubernetes.client import HEARTBEAT
-from tests.ops.status import faults
+from tests.honeydue.ops.status import faults
 from tests.support.fake_production import FakeProduction
 
 

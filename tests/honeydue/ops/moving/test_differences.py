@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from honeydue.production.application.traefik_middlewares import NO_STORE
-from tests.ops.moving.two_clusters import (
+from tests.honeydue.ops.moving.two_clusters import (
     ADMIN,
     APEX,
     Side,

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 from werkzeug.wrappers import Response
 
-from tests.ops.moving.two_clusters import TwoClusters, image_of
+from tests.honeydue.ops.moving.two_clusters import TwoClusters, image_of
 from tests.support.commits import Repository
 from tests.support.fake_production import DECLINED, REGISTRY, FakeProduction
 

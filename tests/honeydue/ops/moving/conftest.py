@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.ops.moving.two_clusters import TwoClusters
+from tests.honeydue.ops.moving.two_clusters import TwoClusters
 from tests.support.fake_production import FakeProduction
 from tests.support.redis import LocalRedis
 

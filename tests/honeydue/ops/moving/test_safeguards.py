@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from tests.ops.moving.two_clusters import TwoClusters, image_of
+from tests.honeydue.ops.moving.two_clusters import TwoClusters, image_of
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 
