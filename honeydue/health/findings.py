@@ -41,7 +41,7 @@ class Kind(IntEnum):
     """The settings keep a public service stopped."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, order=True)
 class Finding:
     """One problem with a service, node or URL. Its text never contains a secret."""
 

@@ -48,7 +48,7 @@ def check(readings: Readings, cluster: Cluster) -> Iterator[Line]:
         )
 
 
-def killed(readings: Readings, _: Cluster) -> Iterator[Line]:
+def killed(readings: Readings, _: Cluster) -> list[Finding]:
     pods = [
         pod.to_dict()
         for pod in readings.objects.pods

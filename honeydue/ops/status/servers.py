@@ -83,7 +83,7 @@ def cordoned_nodes(readings: Readings, _: Cluster) -> Iterator[Line]:
             yield Finding(node.name, "cordoned", cause, fix, critical=False)
 
 
-def warnings_and_expiries(readings: Readings, _: Cluster) -> Iterator[Line]:
+def warnings_and_expiries(readings: Readings, _: Cluster) -> list[Finding]:
     now = datetime.now(UTC)
     nodes = [node.to_dict() for node in readings.objects.nodes]
     events = [event.to_dict() for event in readings.objects.events]
