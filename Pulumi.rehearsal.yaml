@@ -87,7 +87,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
-  honeydue:release: "a5be29f"
+  honeydue:release: "2768521"
   honeydue:app:
     path: .rehearsal/app
 
