@@ -1,4 +1,4 @@
-"""Decides whether a setting's value may be printed (invariant 35 in tests/invariants.md)."""
+"""Decides whether a setting's value may be printed (invariant 42 in tests/invariants.md)."""
 
 from __future__ import annotations
 

@@ -230,7 +230,7 @@ ANYTHING: Final = any_requests(["anna", "ben"], ["ok", "failed", "slow", "refuse
     any_requests(["anna", "ben"], ["ok", "slow", "refused"]),
     any_requests(["scanner"], ["failed", "ok"]),
 )
-def test_invariant_16_one_client_decides_nothing(
+def test_invariant_28_one_client_decides_nothing(
     before: list[Request], users: list[Request], scanner: list[Request]
 ) -> None:
     assert not users_get_errors(users + scanner)
@@ -241,7 +241,7 @@ def test_invariant_16_one_client_decides_nothing(
 @pytest.mark.sampled
 @sampling.examples(60)
 @given(ANYTHING, ANYTHING, ANYTHING, strategies.sampled_from([1, 1 / 2, 1 / 4]))
-def test_invariant_18_a_canary_has_a_verdict_after_its_overtime(
+def test_invariant_29_a_canary_has_a_verdict_after_its_overtime(
     before: list[Request], new: list[Request], old: list[Request], share: float
 ) -> None:
     trial = Trial(baseline=Baseline(before), since=START, share=share, new=new, old=old)

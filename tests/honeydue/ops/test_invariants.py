@@ -108,7 +108,7 @@ class Checked(World):
         ):
             again = self.production.plan(self.files[clone])
             assert not any([again.diff.needs_a_rollout, again.migrations, again.diff.restarts]), (
-                "7: nothing is left"
+                "2: nothing is left"
             )
         return result
 
@@ -123,7 +123,7 @@ def observe(world: Any, run: Run) -> None:
         check_consent(run)
         check_summary(world, run)
         is_backed_up = run.plan.backs_up or not run.plan.settings.database.backups
-        assert is_backed_up or not run.plan.migrations, "5: a backup precedes each migration"
+        assert is_backed_up or not run.plan.migrations, "13: a backup precedes each migration"
     record(world, run, new)
 
 
@@ -133,14 +133,14 @@ def is_automatic(run: Run) -> bool:
 
 def check_redeploy(world: Checked, run: Run, new: Values) -> None:
     if not (run.plan.source or run.words[1] in ("rollback", "repair")):
-        assert "--from-file" in run.words or run.words[1] != "rebuild", "2: a rebuild redeploys"
+        assert "--from-file" in run.words or run.words[1] != "rebuild", "20: a rebuild redeploys"
         return
     settings = [*world.passed, *world.tried] if run.plan.code_only else world.passed
     assert new | {COMMIT: ""} in [release | {COMMIT: ""} for release in settings], (
-        "2: they ran together"
+        "20: they ran together"
     )
-    assert new[COMMIT] in [release[COMMIT] for release in world.passed], "2: it has run"
-    assert not run.plan.migrations, "2: it migrates nothing"
+    assert new[COMMIT] in [release[COMMIT] for release in world.passed], "20: it has run"
+    assert not run.plan.migrations, "20: it migrates nothing"
     has_chosen = run.words[1] == "rollback" and (run.words[2:3] or not world.tried)
     assert has_chosen or new == world.intended, "a redeploy applies the intended release"
     if run.words[1:] == ["rollback"] and not world.tried and new != world.deployed:
@@ -151,7 +151,7 @@ def check_redeploy(world: Checked, run: Run, new: Values) -> None:
 def check_consent(run: Run) -> None:
     assert "hunter" not in str(run.plan.dangers)
     has_consent = "--allow-danger" in run.words and not is_automatic(run)
-    assert not run.plan.dangers or has_consent or run.words[0] == "pulumi", "3: it needs consent"
+    assert not run.plan.dangers or has_consent or run.words[0] == "pulumi", "6: it needs consent"
 
 
 def check_summary(world: Checked, run: Run) -> None:
@@ -161,13 +161,13 @@ def check_summary(world: Checked, run: Run) -> None:
     text = str([line for line in lines if line[0] in ("commit", "setting", "secret")])
     for path in SETTINGS:
         name = "commit" if path == COMMIT else path
-        assert (name in text) == any(old[path] != new[path] for old in running), "4: each change"
+        assert (name in text) == any(old[path] != new[path] for old in running), "7: each change"
     for name, old in world.pods.items():
         paths = (REDIS,) if name == "redis" else IN_A_POD
         if any(old[path] != new[path] for path in paths) and (name, new[WORKERS]) != ("worker", 0):
-            assert name in dict(lines)["restart"], "4: each service whose pods are replaced"
+            assert name in dict(lines)["restart"], "7: each service whose pods are replaced"
     if run.plan.source and world.is_too_old(new):
-        assert "will not be reverted" in str(lines), "4: a redeploy warns of a later migration"
+        assert "will not be reverted" in str(lines), "7: a redeploy warns of a later migration"
 
 
 def record(world: Checked, run: Run, new: Values) -> None:
@@ -197,12 +197,12 @@ def record(world: Checked, run: Run, new: Values) -> None:
 def check_history(before: Checked, after: Checked) -> None:
     revisions = after.history.revisions
     assert [revision.number for revision in revisions] == list(range(1, after.runs + 1)), (
-        "1: each run is listed"
+        "5: each run is listed"
     )
     if (before.pods, before.infrastructure) != (after.pods, after.infrastructure):
-        assert after.runs > before.runs, "1: each change is listed"
+        assert after.runs > before.runs, "5: each change is listed"
     for old, new in zip(before.history.revisions, revisions, strict=False):
-        assert old == new, "1: it only grows"
+        assert old == new, "5: it only grows"
 
 
 def check_failed_deploy(before: Checked, after: Checked, result: Result) -> None:
@@ -212,11 +212,11 @@ def check_failed_deploy(before: Checked, after: Checked, result: Result) -> None
     if result.code == 3:
         assert after.history.revisions[-1].automatic
         assert after.deployed == before.intended
-        assert list(after.pods.values()) == [before.intended] * 3, "37: every service is back"
+        assert list(after.pods.values()) == [before.intended] * 3, "17: every service is back"
         return
     assert result.code == 4
     has_stopped = re.search("(?s)nothing was rolled back.*(DANGER|lost an image)", result.text)
-    assert has_stopped or after.has_failed_to_redeploy, f"37: it is rolled back:\n{result.text}"
+    assert has_stopped or after.has_failed_to_redeploy, f"17: it is rolled back:\n{result.text}"
 
 
 # Following the advice
@@ -241,23 +241,25 @@ def follow_advice(start: Checked) -> None:
         advice = possible[0] if possible else Advice()
         check_data_loss(world, advice)
         if not advice.steps:
-            assert not world.dead_node, "9: healthy"
-            assert not [*world.pod_findings(), *world.production.drifts, *world.tried], "9: healthy"
+            assert not world.dead_node, "35: healthy"
+            assert not [*world.pod_findings(), *world.production.drifts, *world.tried], (
+                "35: healthy"
+            )
             return
         if advice.is_decision or " logs " in advice.steps[0].command:
             check_decision(world, advice)
             return
         if not take(world, advice.steps[0]):
             return
-    pytest.fail(f"9: the advice does not end: {world.tracks()}")
+    pytest.fail(f"35: the advice does not end: {world.tracks()}")
 
 
 def check_tracks(world: Checked, tracks: Sequence[Track]) -> None:
     if world.has_servers and any(world.pod_findings()):
-        assert tracks[-1].cause.kind > Kind.NODE, "13: a node hides the release"
+        assert tracks[-1].cause.kind > Kind.NODE, "37: a node hides the release"
     if world.is_rebuilding and not world.is_hetzner_down:
         steps = tracks[0].advice.steps
-        assert any("ops rebuild" in step.command for step in steps), "15: it is resumed"
+        assert any("ops rebuild" in step.command for step in steps), "21: it is resumed"
 
 
 def take(world: Checked, step: Step) -> bool:
@@ -273,32 +275,32 @@ def take(world: Checked, step: Step) -> bool:
     result = world.run(step.command)
     world.observers.pop()
     if had_a_dead_node_in_dns and "ops rebuild" in step.command:
-        assert not world.is_dead_node_in_dns, "12: it leaves DNS"
+        assert not world.is_dead_node_in_dns, "41: it leaves DNS"
         if world.is_hetzner_down:
             return True
     if not started and result.code:
         check_refusal(step, result)
         return False
     if started and "ops rebuild" not in step.command:  # Nothing else replaces a lost server.
-        assert started[0] not in failed, "9: it deploys a release that has failed"
+        assert started[0] not in failed, "35: it deploys a release that has failed"
     assert not any("crashes" in str(world.flaws.get(release[COMMIT])) for release in started), (
-        "9: a bad commit"
+        "35: a bad commit"
     )
     if "ops deploy" in step.command:  # A fix of a setting applies the whole stack file.
         return not result.code
-    assert BAD_COLOR not in [release[COLOR] for release in started], "9: it deploys a bad setting"
+    assert BAD_COLOR not in [release[COLOR] for release in started], "35: it deploys a bad setting"
     if is_unfinished and len(world.passed) > count:
-        assert world.deployed[COMMIT] == intended[COMMIT], "9: it leads to the intended release"
+        assert world.deployed[COMMIT] == intended[COMMIT], "35: it leads to the intended release"
     elif not is_unfinished and "rollback" in step.command:
         crashing = [finding.service for finding in world.pod_findings()]
-        assert "redis" not in crashing, "9: the cause is first"
+        assert "redis" not in crashing, "35: the cause is first"
     return True
 
 
 def check_refusal(step: Step, result: Result) -> None:
     """Advice plans nothing, so a step may stop at a danger, or because an image is lost."""
     _, _, fix = result.text.rpartition("\n  fix: ")
-    assert "--allow-danger" in fix, f"9: `{step.command}` says how to proceed:\n{result.text}"
+    assert "--allow-danger" in fix, f"35: `{step.command}` says how to proceed:\n{result.text}"
 
 
 def check_decision(world: Checked, advice: Advice) -> None:
@@ -312,7 +314,7 @@ def check_decision(world: Checked, advice: Advice) -> None:
         is_from_the_file,
         has_met_a_manual_change,
     )
-    assert any(reasons), f"9: no reason for {advice}"
+    assert any(reasons), f"35: no reason for {advice}"
     for step in advice.steps:
         assert step.purpose, "each step says its purpose"
         is_simulated = not re.search("ops (logs|database|releases)", step.command)
@@ -327,8 +329,8 @@ def check_data_loss(world: Checked, advice: Advice) -> None:
     losing = [step for step in advice.steps if "ops database" in step.command]
     if not losing:
         return
-    assert advice.steps[0] not in losing, "10: it is never first"
-    assert world.has_failed_to_redeploy, "10: a redeploy has failed"
+    assert advice.steps[0] not in losing, "36: it is never first"
+    assert world.has_failed_to_redeploy, "36: a redeploy has failed"
 
 
 # What can happen
@@ -342,7 +344,7 @@ def deploy(world: Checked, *paths: str, flaw: Flaw | None = None, clone: str = "
     if world.run(command, clone).code == 0 and world.runs > count:
         plain.edit({COMMIT: world.deployed[COMMIT]}, clone)
         plain.run("pulumi up", clone)
-        assert (plain.production, plain.pods) == (world.production, world.pods), "6: it is the same"
+        assert (plain.production, plain.pods) == (world.production, world.pods), "1: it is the same"
 
 
 def new_values(world: Checked, paths: Sequence[str], flaw: Flaw | None, clone: str) -> Values:
@@ -578,7 +580,7 @@ def test_the_invariants_hold_for_longer_sequences(names: list[str]) -> None:
 
 @pytest.mark.sampled
 def test_all_advice_for_staging_names_it() -> None:
-    """Invariant 31. A command in backticks is only mentioned, and not meant to be pasted."""
+    """Invariant 40. A command in backticks is only mentioned, and not meant to be pasted."""
     commands = []
     for names in sampling.cases(list(product(MORE, EVENTS)), 30):
         world = _first_world().copy()

@@ -1,4 +1,4 @@
-"""Invariant 35: no command prints a value that is encrypted, or that the code does not know."""
+"""Invariant 42: no command prints a value that is encrypted, or that the code does not know."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Invariant 30: a run never changes the zone under another stack's hosts without a DANGER."""
+"""Invariant 10: a run never changes the zone under another stack's hosts without a DANGER."""
 
 from __future__ import annotations
 

@@ -108,7 +108,7 @@ def test_a_newer_history_is_refused(newer: FakeProduction, command: str) -> None
 
 
 def test_a_dead_node_leaves_dns_despite_a_newer_history(newer: FakeProduction) -> None:
-    """Invariant 12."""
+    """Invariant 41."""
     newer.lose("honeydue-2")
     assert newer.ops("rebuild --yes") == 4
     assert "honeydue-2" not in newer.in_dns()

@@ -1,4 +1,4 @@
-"""Test `ops database switch` with a fake PostgreSQL, which checks invariant 27."""
+"""Test `ops database switch` with a fake PostgreSQL, which checks invariant 14."""
 
 from __future__ import annotations
 

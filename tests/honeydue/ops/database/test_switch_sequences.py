@@ -1,4 +1,4 @@
-"""Check invariants 9, 28 and 33 for generated sequences of commands that contain a switch."""
+"""Check invariants 15, 35 and 39 for generated sequences of commands that contain a switch."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ def happen(prod: FakeProduction, damaged: Damaged, command: str, accident: str) 
 
     if damaged.events.count("deploy") > starts:
         may_end_it = command.startswith(("database switch", ENDING))
-        assert may_end_it or not was_switching, "33"
+        assert may_end_it or not was_switching, "15"
         if damaged.server.contents["app"] != "damaged":
             since_the_rename = damaged.events[::-1][: damaged.events[::-1].index("rename")]
             assert "flush" in since_the_rename, "Redis refers to other data"
             commits = {run.commit for run in damaged.program.history.revisions[known:]}
-            assert commits <= {"aaaaaaa"}, "28"
+            assert commits <= {"aaaaaaa"}, "39"
 
 
 @pytest.mark.parametrize("names", sampling.cases(SEQUENCES, 12), ids=", ".join)
@@ -82,5 +82,5 @@ def test_no_later_code_starts_on_restored_data_and_the_advice_finishes_the_switc
         if damaged.program.history.switch:
             advised = re.findall("ops (.*)", prod.findings()[0]["fix"])[0]
             happen(prod, damaged, f"{advised} --yes", "")
-    assert not damaged.program.history.switch, "9"
+    assert not damaged.program.history.switch, "35"
     assert {"damaged", "restored", "second"} <= set(damaged.server.contents.values())

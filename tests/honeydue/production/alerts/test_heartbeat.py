@@ -178,7 +178,7 @@ def test_the_errors_of_one_client_raise_only_the_warning() -> None:
     ),
     strategies.booleans(),
 )
-def test_invariant_17_a_failed_measurement_resolves_no_alert(
+def test_invariant_22_a_failed_measurement_resolves_no_alert(
     rounds: list[tuple[str, type[Exception]]], restarts: bool
 ) -> None:
     def get(broken: str, error: type[Exception], path: str) -> str:

@@ -1,4 +1,4 @@
-"""Which findings of the scan block a release (invariant 38), with a fake trivy."""
+"""Which findings of the scan block a release (invariant 19), with a fake trivy."""
 
 from __future__ import annotations
 
