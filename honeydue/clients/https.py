@@ -8,7 +8,7 @@ from typing import Final
 
 import httpx
 
-from honeydue import health
+from honeydue.health.urls import blocked_by_cloudflare
 
 HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
 """A custom User-Agent, because Cloudflare rejects the default one of some HTTP libraries."""
@@ -22,4 +22,4 @@ def trusted_cas() -> ssl.SSLContext:
 
 def stopped_by_cloudflare(response: httpx.Response) -> str:
     """Return why Cloudflare blocked the request, or "" if it did not."""
-    return health.blocked_by_cloudflare(response.status_code, response.headers, response.text)
+    return blocked_by_cloudflare(response.status_code, response.headers, response.text)

@@ -16,7 +16,6 @@ from urllib.parse import urlencode
 
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import health
 from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes, path
 from honeydue.clients.kubernetes.log_lines import masking
 from honeydue.clients.kubernetes.objects import (
@@ -29,6 +28,7 @@ from honeydue.clients.kubernetes.objects import (
 )
 from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import PRE_DEPLOY
+from honeydue.health.pods import pod_failure
 from honeydue.local import threads
 from honeydue.local.local_files import POD_LOGS, local_folder, save_file
 from honeydue.local.masking import Mask
@@ -126,7 +126,7 @@ class Recording:
 
 def _describe(pod: Pod, events: Collection[Event]) -> Iterator[str]:
     created = metadata(pod).creationTimestamp
-    yield f"=== pod {name_of(pod)}, created {created} {health.pod_failure(pod.to_dict())}"
+    yield f"=== pod {name_of(pod)}, created {created} {pod_failure(pod.to_dict())}"
     yield "--- events"
     for event in events:
         if event.involvedObject.name == name_of(pod):

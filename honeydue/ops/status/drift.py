@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from honeydue import health, suggest
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import in_app_namespace
 from honeydue.health.findings import Finding, Kind
+from honeydue.health.pods import stopped_service
+from honeydue.health.redis import REDIS_STANDBY
 from honeydue.ops.status.lines import Line
 from honeydue.ops.status.readings import Readings
 from honeydue.release.drift.detection import Drift
@@ -19,9 +21,9 @@ _MAX_DRIFTS: Final = 5
 
 def stopped_services(readings: Readings, _: Cluster) -> Iterator[Line]:
     """Report the services without replicas, unless they are already reported as drift."""
-    explained = {health.REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(readings))}
+    explained = {REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(readings))}
     for deployment in filter(in_app_namespace, readings.objects.deployments):
-        problem = health.stopped_service(deployment.to_dict())
+        problem = stopped_service(deployment.to_dict())
         if problem and problem.about not in explained:
             yield replace(problem, fix="", kind=Kind.DRIFT)
 

@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from honeydue import health, suggest
+from honeydue import suggest
 from honeydue.clients.kubernetes.objects import annotation, in_app_namespace, name_of, replicas_of
 from honeydue.config.models import services
 from honeydue.errors import OpsError
 from honeydue.health.expiry import due
 from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.health.pods import stopped_service
 from honeydue.ops.status.lines import Line
 from honeydue.ops.status.readings import Readings
 from honeydue.production.alerts import reminders
@@ -67,7 +68,7 @@ def _misplaced_workers(readings: Readings, *, has_users: bool) -> Iterator[Findi
     wanted = [name for name in workers(readings.services) if readings.services[name].replicas]
     for deployment in filter(in_app_namespace, readings.objects.deployments):
         name, is_running = name_of(deployment), bool(replicas_of(deployment))
-        if name not in wanted or health.stopped_service(deployment.to_dict()):  # That is drift.
+        if name not in wanted or stopped_service(deployment.to_dict()):  # That is drift.
             continue
         if has_users and not is_running:
             cause = f"this cluster has the users, but {name} is stopped"

@@ -6,13 +6,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from honeydue import health, suggest
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
 from honeydue.diagnostics.diagnosis import diagnose, is_one_off
 from honeydue.health.findings import Fact, Finding, Kind
-from honeydue.health.pods import TRAEFIK
+from honeydue.health.pods import TRAEFIK, crash_warnings, is_unavailable, resource_warnings
+from honeydue.health.redis import REDIS_STANDBY
 from honeydue.local.durations import ago
 from honeydue.ops.status.lines import Line
 from honeydue.ops.status.readings import Readings
@@ -31,7 +32,7 @@ def one_offs(readings: Readings, _: Cluster) -> Iterator[Line]:
 
 def check(readings: Readings, cluster: Cluster) -> Iterator[Line]:
     findings = diagnose(readings.objects)
-    explained = {health.REDIS_STANDBY, *(finding.about for finding in findings)}
+    explained = {REDIS_STANDBY, *(finding.about for finding in findings)}
     findings += _unavailable(readings, explained)
     if not findings:
         return
@@ -55,7 +56,7 @@ def killed(readings: Readings, _: Cluster) -> list[Finding]:
         if in_app_namespace(pod) or label(pod) == TRAEFIK
     ]
     now = datetime.now(UTC)
-    return health.resource_warnings(pods, now) + health.crash_warnings(pods, now)
+    return resource_warnings(pods, now) + crash_warnings(pods, now)
 
 
 def _unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
@@ -66,9 +67,7 @@ def _unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
     pods = [pod.to_dict() for pod in readings.objects.pods]
     for deployment in filter(in_app_namespace, readings.objects.deployments):
         name = name_of(deployment)
-        if name not in explained and health.is_unavailable(
-            deployment.to_dict(), pods, datetime.now(UTC)
-        ):
+        if name not in explained and is_unavailable(deployment.to_dict(), pods, datetime.now(UTC)):
             fix = suggest.kubectl(f"describe deployment {name}")
             cause = "none of its pods is ready"
             yield Finding(name, "unavailable", cause, fix, kind=Kind.POD, service=name)

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from cronsim import CronSim, CronSimError
 from lightkube.resources.batch_v1 import CronJob, Job
 
-from honeydue import health
 from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
@@ -17,6 +16,8 @@ from honeydue.clients.kubernetes.objects import filled, name_of
 from honeydue.config.models.services import Services
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.health.findings import Finding
+from honeydue.health.jobs import job_problem, runs_of
+from honeydue.health.objects import has_condition
 from honeydue.local.durations import ago
 
 
@@ -42,10 +43,10 @@ def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Fi
     runs = [job.to_dict() for job in objects.jobs]
     cron_jobs = [cron_job.to_dict() for cron_job in objects.cron_jobs if _has_a_next_run(cron_job)]
     for cron_job in cron_jobs:
-        if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
+        if problem := job_problem(cron_job, runs, datetime.now(UTC)):
             finding = replace(problem, critical=problem.about in services)
-            own = health.runs_of(cron_job, runs)
-            if own and health.has_condition(own[-1], "Failed"):
+            own = runs_of(cron_job, runs)
+            if own and has_condition(own[-1], "Failed"):
                 finding = _with_log(finding, objects.jobs[runs.index(dict(own[-1]))], cluster)
             yield finding
 

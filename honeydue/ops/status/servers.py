@@ -6,13 +6,15 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from honeydue import health, suggest
+from honeydue import suggest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import name_of
 from honeydue.clients.pulumi.state import Type
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError
+from honeydue.health.expiry import expiring, k3s_expiry
 from honeydue.health.findings import Finding, Kind
+from honeydue.health.nodes import node_warnings
 from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import ago
 from honeydue.ops.cluster import survey
@@ -93,8 +95,8 @@ def warnings_and_expiries(readings: Readings, _: Cluster) -> list[Finding]:
         if name.startswith("kubeconfig-")
     }
     dates = list(expiries(readings.history.config, kubeconfigs, suggest.Shell.current()))
-    dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
-    return [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]
+    dates += k3s_expiry(nodes, SUPPORTED_UNTIL)
+    return [*node_warnings(nodes, events, now), *expiring(dates, now)]
 
 
 def traefik(readings: Readings, _: Cluster) -> Iterator[Line]:

@@ -12,8 +12,7 @@ from typing import Final
 from urllib import request
 from urllib.parse import urlsplit
 
-from honeydue import health
-from honeydue.health import Finding
+from honeydue.health.findings import ANYTHING, Finding
 from honeydue.production.alerts.web import TIMEOUT_SECONDS, USER_AGENT, reason_of
 
 CONFIRMATIONS: Final = 3
@@ -81,7 +80,7 @@ class Alert:
         if confirmed:
             self.causes |= confirmed
             return self._fail(problems, confirmed)
-        is_measured = health.ANYTHING not in hidden and self.causes.isdisjoint(hidden)
+        is_measured = ANYTHING not in hidden and self.causes.isdisjoint(hidden)
         if is_measured and not any(list(self.recent)[-RECOVERY:]):
             self.is_firing = False
             self.causes.clear()

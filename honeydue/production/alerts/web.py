@@ -10,7 +10,8 @@ from urllib import request
 from urllib.error import HTTPError
 
 from honeydue import suggest
-from honeydue.health import Finding, urls
+from honeydue.health import urls
+from honeydue.health.findings import Finding
 
 TIMEOUT_SECONDS: Final = 10
 USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Final
 
-from honeydue import health, suggest
+from honeydue import suggest
 from honeydue.config import versions
 from honeydue.errors import NodeError
+from honeydue.health.expiry import end_of_life
 
 
 @dataclass(frozen=True)
@@ -100,7 +101,7 @@ def end_of_life_warning(version: str, today: date | None = None) -> str:
 
     Dates that are not in SUPPORTED_UNTIL are extrapolated at four months per minor version.
     """
-    end = health.end_of_life(minor(version), versions.SUPPORTED_UNTIL)
+    end = end_of_life(minor(version), versions.SUPPORTED_UNTIL)
     if (today or date.today()) <= end:
         return ""
     since = versions.SUPPORTED_UNTIL.get(f"v1.{minor(version)}", f"about {end:%B %Y}")

@@ -20,9 +20,10 @@ import pytest
 from hypothesis import given, strategies
 from werkzeug.wrappers import Response
 
-from honeydue import health
 from honeydue.config.versions import SUPPORTED_UNTIL
-from honeydue.health.findings import Finding
+from honeydue.health.expiry import k3s_expiry
+from honeydue.health.findings import ANYTHING, Finding
+from honeydue.health.redis import read_redis_info, redis_problems, standby_problem
 from honeydue.production.alerts import healthchecks, web
 from honeydue.production.alerts.expiries import expiries
 from honeydue.production.alerts.healthchecks import Alert
@@ -121,7 +122,7 @@ def test_an_unreadable_access_log_warns_and_resolves_no_alert() -> None:
     world = World()
     world.forbidden = ["/log?"]
     (problem,) = Monitor(CONFIG, world.get).problems(START)
-    assert (problem.critical, problem.hides) == (False, health.ANYTHING)
+    assert (problem.critical, problem.hides) == (False, ANYTHING)
 
 
 def test_a_hang_raises_the_alert_within_five_minutes_even_if_no_client_gives_up() -> None:
@@ -215,7 +216,7 @@ def test_an_evicted_standby_is_no_copy_on_another_node() -> None:
     info = {"slave0": "state=online,offset=1,lag=0", "master_repl_offset": "1"}
     pods = [item(name, spec={"nodeName": "a"}) for name in ("redis", "redis-standby")]
     pods.append(item("redis-standby", spec={"nodeName": "b"}, status={"phase": "Failed"}))
-    assert health.standby_problem(info, pods)
+    assert standby_problem(info, pods)
 
 
 def test_maintenance_excuses_only_a_drained_node_and_not_for_ever() -> None:
@@ -320,7 +321,7 @@ def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     text = kubeconfig(servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k")
     declared = list(expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell()))
     world = World()
-    known = [*declared, *health.k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
+    known = [*declared, *k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
     assert len(known) == 6
     checks = Monitor(replace(CONFIG, expiries=declared), world.get)
     for expiry in known:
@@ -340,12 +341,12 @@ def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     ],
 )
 def test_redis(used: int, policy: str, rejections: int, symptoms: list[str]) -> None:
-    info = health.read_redis_info(
+    info = read_redis_info(
         f"maxmemory:100\r\nused_memory:{used}\r\nmem_not_counted_for_evict:0\r\n"
         f"maxmemory_policy:{policy}\r\naof_last_write_status:ok\r\nerrorstat_OOM:count={rejections}"
         "\r\n# Keyspace\r\n"
     )
-    found = health.redis_problems(info, {"errorstat_OOM": "count=1"})
+    found = redis_problems(info, {"errorstat_OOM": "count=1"})
     assert [problem.symptom for problem in found] == symptoms
 
 
