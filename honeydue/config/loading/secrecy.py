@@ -32,14 +32,7 @@ def secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -
         ("secrets", place[-1]) in encrypted or has_a_secret(place, leaf) for place, leaf in parts
     ):
         return "secret"
-    found = {_in_the_schema(names_in(place)) for place, _ in parts}
-    if "secret" in found:
+    fields = [locate(names_in(place))[1] for place, _ in parts]
+    if any(field and is_secret(field) for field in fields):
         return "secret"
-    return "unknown" if "unknown" in found else "plain"
-
-
-def _in_the_schema(names: Names) -> Secrecy:
-    _, field = locate(names)
-    if not field:
-        return "unknown"
-    return "secret" if is_secret(field) else "plain"
+    return "plain" if all(fields) else "unknown"

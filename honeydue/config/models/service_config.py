@@ -47,6 +47,9 @@ class Traits:
     """
 
 
+_OF_EVERY_POD: Final = Traits(pre_deploy=True, cron=True, hashed=True)
+
+
 class ServiceConfig(Section):
     """One service, as written in the stack file."""
 
@@ -55,10 +58,10 @@ class ServiceConfig(Section):
     one of `build` and `image`."""
     image: Annotated[ImageReference | None, Traits(pre_deploy=True, cron=True, hashed=False)] = None
     """Existing image to run, pinned by digest: `name:tag@sha256:digest`."""
-    entrypoint: Annotated[Words, Traits(pre_deploy=True, cron=True, hashed=True)] = ()
+    entrypoint: Annotated[Words, _OF_EVERY_POD] = ()
     """Replaces the image's ENTRYPOINT and discards its CMD, as in Compose. Default: from the
     image."""
-    command: Annotated[Words, Traits(pre_deploy=True, cron=True, hashed=True)] = ()
+    command: Annotated[Words, _OF_EVERY_POD] = ()
     """Replaces the image's CMD, as in Compose. Default: from the image."""
     pre_deploy: Annotated[PreDeploy | None, Traits(pre_deploy=False, cron=True, hashed=False)] = (
         None
@@ -115,45 +118,33 @@ class ServiceConfig(Section):
     egress: Annotated[Ports, Traits(pre_deploy=True, cron=True, hashed=False)] = ()
     """TCP ports that the service may connect to outside the cluster, in addition to 443 and the
     `DB_PORT` of a service that gets `DB_HOST`."""
-    reads_pods: Annotated[Boolean, Traits(pre_deploy=True, cron=True, hashed=True)] = False
+    reads_pods: Annotated[Boolean, _OF_EVERY_POD] = False
     """Allows the service to list the pods in its namespace and read their logs."""
-    environment: Annotated[Variables, Traits(pre_deploy=True, cron=True, hashed=True)] = {}
+    environment: Annotated[Variables, _OF_EVERY_POD] = {}
     """Environment variables of this service. `$(NAME)` expands to another variable or a secret,
     and `$$` to `$`. Quote values such as `"1.10"`, which YAML would read as numbers."""
-    secrets: Annotated[
-        Literal["all"] | tuple[str, ...], Traits(pre_deploy=True, cron=True, hashed=True)
-    ] = ()
+    secrets: Annotated[Literal["all"] | tuple[str, ...], _OF_EVERY_POD] = ()
     """Names in `honeydue:secrets` to pass as environment variables. `all` passes every secret, and
     also `honeydue:environment`."""
-    files: Annotated[
-        dict[AbsolutePath, MountedFile], Traits(pre_deploy=True, cron=True, hashed=True)
-    ] = {}
+    files: Annotated[dict[AbsolutePath, MountedFile], _OF_EVERY_POD] = {}
     """Files to mount, by absolute path. Each sets exactly one of `secret`, `secrets` and `text`. A
     mounted secret is not passed as a variable, unless `environment` has `NAME: $(NAME)`."""
-    user: Annotated[Integer, Traits(pre_deploy=True, cron=True, hashed=True)] = Field(
-        default=1000, ge=1, lt=2**31
-    )
+    user: Annotated[Integer, _OF_EVERY_POD] = Field(default=1000, ge=1, lt=2**31)
     """Numeric user ID that the container runs as. Root is not allowed."""
-    writable: Annotated[
-        tuple[AbsolutePath, ...], Traits(pre_deploy=True, cron=True, hashed=True)
-    ] = ()
+    writable: Annotated[tuple[AbsolutePath, ...], _OF_EVERY_POD] = ()
     """Writable directories in addition to `/tmp`. `/` makes the whole filesystem writable."""
-    cpu: Annotated[Cpu, Traits(pre_deploy=True, cron=True, hashed=True)] = "100m"
+    cpu: Annotated[Cpu, _OF_EVERY_POD] = "100m"
     """CPU request of each pod. There is no limit, because it would throttle pods on an idle
     node."""
-    memory: Annotated[Size, Traits(pre_deploy=True, cron=True, hashed=True)] = "512Mi"
+    memory: Annotated[Size, _OF_EVERY_POD] = "512Mi"
     """Memory request and limit of each pod."""
-    disk: Annotated[Size, Traits(pre_deploy=True, cron=True, hashed=True)] = "256Mi"
+    disk: Annotated[Size, _OF_EVERY_POD] = "256Mi"
     """Size limit of each writable directory. A pod that exceeds it is evicted."""
-    start_seconds: Annotated[Integer, Traits(pre_deploy=True, cron=True, hashed=True)] = Field(
-        default=120, ge=1
-    )
+    start_seconds: Annotated[Integer, _OF_EVERY_POD] = Field(default=120, ge=1)
     """Seconds that a container may take to start before it is restarted."""
-    stop_seconds: Annotated[Integer, Traits(pre_deploy=True, cron=True, hashed=True)] = Field(
-        default=45, ge=1
-    )
+    stop_seconds: Annotated[Integer, _OF_EVERY_POD] = Field(default=45, ge=1)
     """Seconds that a pod may take to terminate before it is killed."""
-    patch: Annotated[dict[str, Any], Traits(pre_deploy=True, cron=True, hashed=True)] = {}
+    patch: Annotated[dict[str, Any], _OF_EVERY_POD] = {}
     """Patch that is merged into the pod spec. List items are merged by `name`. A list without
     names is replaced, unlike with `kubectl patch`. The main container is named after the service,
     and `null` removes a field. A `healthcheck` command is the `exec` of its `startupProbe`,
