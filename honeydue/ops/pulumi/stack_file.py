@@ -93,7 +93,6 @@ class StackFile:
         return self._decrypted
 
     def clear_cache(self) -> None:
-        """Clear the cache of decrypted settings."""
         self._decrypted = None
 
     def reveal(self, secret: dict[str, str]) -> Any:
