@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import time
 from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,6 +33,8 @@ class Run:
     """Each line of its output, with the seconds after which it was printed."""
     old_version_seconds: float = 0
     """For how long users still got responses from the version that it has replaced."""
+    succeeded: Sequence[bool] = ()
+    """For each request of a user while it ran."""
 
 
 def timed(operator: Operator, *command: str) -> Run:
