@@ -85,7 +85,8 @@ config:
     BASE_URL: https://api.myhoneydue.com
     DB_PORT: "5432"
     DB_SSLMODE: verify-full
-    # PostgreSQL allows 100 connections. A rollout runs the worker and twice api's replicas: 7 pods.
+    # PostgreSQL allows 100 connections. A rollout runs the worker and twice api's replicas: 7 pods,
+    # which open up to 91. See docs/reference/deploys.md#pods-and-connections
     DB_MAX_OPEN_CONNS: "13"
     EMAIL_PORT: "587" # Hetzner blocks 25 and 465.
     EMAIL_USE_TLS: "true"
@@ -96,8 +97,10 @@ config:
     POSTGRES_USER: CHANGE_ME
     EMAIL_HOST: CHANGE_ME
     EMAIL_HOST_USER: CHANGE_ME
+    # The ID of Apple's push key has two usual names, and the application ignores the one that it
+    # does not read. Give both the same value, or keep only the name that your prod.env has.
     APNS_KEY_ID: CHANGE_ME
-    APNS_AUTH_KEY_ID: CHANGE_ME # the same ID. Keep the one of these two names that your env file has
+    APNS_AUTH_KEY_ID: CHANGE_ME
     APNS_AUTH_KEY_PATH: /secrets/apns/apns_auth_key.p8 # as in the `files` of api and worker
     APNS_TEAM_ID: CHANGE_ME
     APNS_TOPIC: CHANGE_ME
