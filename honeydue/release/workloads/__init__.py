@@ -1,1 +1,1 @@
-"""Waits for rollouts, and runs Jobs. `honeydue.application` only declares them."""
+"""Waits for rollouts, and runs Jobs. `production.application` only declares them."""
