@@ -105,7 +105,7 @@ def _was_deployed_before(history: History, commit: str, running: str) -> bool:
     """Without a checkout, the order of their first deploys decides."""
     commits = (own for run in history.revisions if run.is_deployed for own in run.commits.values())
     earlier = takewhile(lambda own: own != running, commits)
-    return is_among(commit, earlier) and not targets.was_rolled_back(history, [commit])
+    return is_among(commit, earlier) and not is_among(commit, targets.rolled_back(history))
 
 
 def _served_by(
