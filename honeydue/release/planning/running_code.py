@@ -131,7 +131,7 @@ def _is_given_up(run: Revision, plan: Plan) -> bool:
     begun = targets.unfinished_rollback(history)
     if (is_chosen and not only_switches) or (begun and begun.number > run.number):
         return True
-    attempts = [own for own in history.unfinished if own.has_started and own.release == run.release]
+    attempts = [own for own in history.started if own.release == run.release]
     last = attempts[-1] if attempts else run
     # A run that has lost its connection has failed too, but has judged and put back nothing.
     return bool(last.left_running) or (plan.is_automatic and last is history.revisions[-1])
