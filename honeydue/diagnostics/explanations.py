@@ -110,19 +110,19 @@ OF_SCHEDULING: Final = (
 )
 
 
-def of_a_rejected_pod() -> Sequence[Explanation]:
-    return (
-        Explanation(
-            "honeydue-images-",
-            "the cluster admits only images from honeydue:services that are pinned by digest",
-            kind=Kind.DRIFT,
-        ),
-        Explanation(
-            "violates PodSecurity",
-            "the service's `patch` setting violates the Pod Security Standards",
-            permanent=True,
-        ),
-    )
+OF_A_REJECTED_POD: Final = (
+    Explanation(
+        "honeydue-images-",
+        "the cluster admits only images from honeydue:services that are pinned by digest",
+        kind=Kind.DRIFT,
+    ),
+    Explanation(
+        "violates PodSecurity",
+        "the service's `patch` setting violates the Pod Security Standards",
+        permanent=True,
+    ),
+    Explanation("", "Kubernetes rejected its pods"),
+)
 
 
 def if_blocked(finding: Finding, node: str, message: str) -> Finding:

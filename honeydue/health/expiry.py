@@ -26,13 +26,8 @@ def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Finding]:
         left = date.fromisoformat(expiry.day) - now.date()
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
-            yield Finding(
-                expiry.about,
-                symptom,
-                f"its expiry date is {expiry.day}",
-                expiry.fix,
-                critical=False,
-            )
+            cause = f"its expiry date is {expiry.day}"
+            yield Finding(expiry.about, symptom, cause, expiry.fix, critical=False)
 
 
 class Reminder(NamedTuple):

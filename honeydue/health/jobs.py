@@ -51,16 +51,9 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Findin
     if now < due + LATE:
         return None
     cause = f"it missed the run scheduled for {due:%d %b, %H:%M} UTC"
-    if not active:
-        return Finding(
-            name,
-            "job has stopped",
-            cause,
-            suggest.kubectl(f"describe cronjob {name}"),
-            critical=False,
-        )
-    stuck = active[0]["metadata"]["name"]
-    cause += f", because {stuck} has not finished"
-    return Finding(
-        name, "job has stopped", cause, suggest.kubectl(f"delete job {stuck}"), critical=False
-    )
+    fix = suggest.kubectl(f"describe cronjob {name}")
+    if active:
+        stuck = active[0]["metadata"]["name"]
+        cause += f", because {stuck} has not finished"
+        fix = suggest.kubectl(f"delete job {stuck}")
+    return Finding(name, "job has stopped", cause, fix, critical=False)

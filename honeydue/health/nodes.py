@@ -94,11 +94,8 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
             "security fixes for K3s and the kernel take effect only with an upgrade. Update the "
             "dependencies too: docs/setup.md#update-the-dependencies"
         )
-        problems.append(
-            Finding(
-                ", ".join(unpatched), symptom, cause, suggest.ops("nodes upgrade"), critical=False
-            )
-        )
+        fix = suggest.ops("nodes upgrade")
+        problems.append(Finding(", ".join(unpatched), symptom, cause, fix, critical=False))
     return problems
 
 

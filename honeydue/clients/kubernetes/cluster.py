@@ -202,13 +202,11 @@ class Cluster(Kubernetes):
         self._member_list_status = response.status
         if not response.ok:
             return {}
-        members = response.json["members"]
-        named = [
-            member
-            for member in members
+        return {
+            member["name"].rpartition("-")[0]: member
+            for member in response.json["members"]
             if matching_or_empty(r"[a-z0-9.-]+", member.get("name", ""))
-        ]
-        return {member["name"].rpartition("-")[0]: member for member in named}
+        }
 
     def _readiness(self, node: core_v1.Node) -> Response | None:
         """Query /readyz on a control plane node's own API server. Return None for a worker."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from lightkube.models.core_v1 import NodeStatus
@@ -86,7 +86,7 @@ def describe(node: core_v1.Node, readyz: Response | None) -> Node:
     """
     system = (node.status or NodeStatus()).nodeInfo
     mark = annotation(node, REMOVAL)
-    described = Node(
+    return Node(
         name=name_of(node),
         manager=readyz is not None,
         ready=is_true(node, "Ready"),
@@ -95,14 +95,9 @@ def describe(node: core_v1.Node, readyz: Response | None) -> Node:
         is_marked=bool(system and mark and mark == system.bootID),
         problem=_problem(node, readyz),
         responds=readyz is None or bool(readyz.status),
-    )
-    if not system:
-        return described
-    return replace(
-        described,
         k3s=k3s_version(node),
-        kernel=matching_or_empty(r"[\w.+~-]+", system.kernelVersion),
-        boot_id=system.bootID,
+        kernel=matching_or_empty(r"[\w.+~-]+", system.kernelVersion) if system else "",
+        boot_id=system.bootID if system else "",
     )
 
 
