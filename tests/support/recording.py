@@ -1,7 +1,7 @@
 """Runs a piece of the program against Pulumi's mocks and records what it declares.
 
     def program() -> None:
-        Network("network", NetworkArgs(...))
+        Network("network", settings, ...)
 
     recording = record(program)
     subnet = recording.one("hcloud:index/networkSubnet:NetworkSubnet")

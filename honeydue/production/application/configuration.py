@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 import pulumi
 import pulumi_random as random
@@ -21,14 +20,6 @@ from honeydue.production.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.production.kubernetes.namespace import Namespace
 
 
-@dataclass(frozen=True, kw_only=True)
-class ConfigurationArgs:
-    namespace: Namespace
-    settings: Settings
-    generated: Mapping[str, pulumi.Output[str]]
-    """The secrets that the stack generates: the Redis password and URL."""
-
-
 class Configuration(pulumi.ComponentResource):
     """The services' ConfigMaps and Secrets, and the image pull secret.
 
@@ -38,16 +29,24 @@ class Configuration(pulumi.ComponentResource):
 
     Services that receive all secrets share one Secret. A service that lists the secrets it needs
     gets its own Secret, so that changes to other secrets do not restart the service.
+
+    `generated` has the secrets that the stack generates: the Redis password and URL.
     """
 
     def __init__(
-        self, name: str, args: ConfigurationArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        namespace: Namespace,
+        settings: Settings,
+        generated: Mapping[str, pulumi.Output[str]],
+        opts: pulumi.ResourceOptions,
     ) -> None:
         super().__init__("honeydue:kubernetes:Configuration", name, None, opts)
         self._name = name
-        self._args = args
-        settings = args.settings
-        in_namespace = args.namespace.inside(self)
+        self._namespace = namespace.namespace
+        self._settings = settings
+        self._generated = generated
+        in_namespace = namespace.inside(self)
         # Old ReplicaSets still reference these objects, and `kubectl rollout undo` needs them.
         self._retained = in_namespace.merge(pulumi.ResourceOptions(retain_on_delete=True))
         # The HMAC key for Secret names is encrypted in the state. Losing it causes one rollout.
@@ -66,7 +65,7 @@ class Configuration(pulumi.ComponentResource):
             # applies to every revision without a rollout.
             core.Secret(
                 f"{name}-pull",
-                metadata=metadata(PULL_SECRET, args.namespace.namespace, "configuration"),
+                metadata=metadata(PULL_SECRET, namespace.namespace, "configuration"),
                 type="kubernetes.io/dockerconfigjson",
                 data={".dockerconfigjson": encoded(credentials.docker_config)},
                 opts=in_namespace,
@@ -77,7 +76,7 @@ class Configuration(pulumi.ComponentResource):
             tokens = [word.rstrip("=").rpartition("=")[2] for word in words]
             core.Secret(
                 f"{name}-smoke-test",
-                metadata=metadata("smoke-test", args.namespace.namespace, "configuration"),
+                metadata=metadata("smoke-test", namespace.namespace, "configuration"),
                 data={"tokens": encoded("\n".join(tokens))},
                 opts=in_namespace,
             )
@@ -87,10 +86,10 @@ class Configuration(pulumi.ComponentResource):
         return self._pods[service.name]
 
     def _declare(self, service: Service) -> PodConfiguration:
-        settings = self._args.settings
+        settings = self._settings
         texts = {key: text for key, (_, text) in text_files(service).items()}
         names = settings.secrets_of(service)
-        is_shared = service.secrets == ALL and set(names) >= self._args.generated.keys()
+        is_shared = service.secrets == ALL and set(names) >= self._generated.keys()
         title = "secrets" if is_shared else f"secrets-{service.service_name}"
         return PodConfiguration(
             variables=self._config_map(f"config-{service.name}", settings.variables_of(service)),
@@ -108,7 +107,7 @@ class Configuration(pulumi.ComponentResource):
         name = f"honeydue-{title}-{content_hash(data)}"
         config_map = core.ConfigMap(
             f"{self._name}-{title}",
-            metadata=metadata(name, self._args.namespace.namespace, "configuration"),
+            metadata=metadata(name, self._namespace, "configuration"),
             immutable=True,
             data=data,
             opts=self._retained,
@@ -121,12 +120,10 @@ class Configuration(pulumi.ComponentResource):
         The name ends in an HMAC of the values. It is unknown in a stack's first preview, because
         the HMAC key has not been generated yet.
         """
-        names = self._args.settings.secrets_of(service)
+        names = self._settings.secrets_of(service)
         if names and title not in self._secrets:
-            values: dict[str, pulumi.Input[str]] = dict(
-                self._args.settings.secret_values_of(service)
-            )
-            values |= self._args.generated
+            values: dict[str, pulumi.Input[str]] = dict(self._settings.secret_values_of(service))
+            values |= self._generated
             chosen: pulumi.Output[dict[str, str]] = pulumi.Output.secret(
                 pulumi.Output.all(**{name: values[name] for name in names})
             )
@@ -136,7 +133,7 @@ class Configuration(pulumi.ComponentResource):
             name = pulumi.Output.unsecret(pulumi.Output.concat(f"honeydue-{title}-", digest))
             secret = core.Secret(
                 f"{self._name}-{title}",
-                metadata=metadata(name, self._args.namespace.namespace, "configuration"),
+                metadata=metadata(name, self._namespace, "configuration"),
                 immutable=True,
                 type="Opaque",
                 data=chosen.apply(lambda data: {key: encoded(data[key]) for key in data}),

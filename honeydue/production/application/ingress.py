@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 import pulumi
@@ -15,31 +14,14 @@ from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import Route
 from honeydue.config.timeouts import EDGE_SECONDS, TRAEFIK_SECONDS
-from honeydue.production.application.traefik_middlewares import ANNOTATION
-from honeydue.production.cloudflare.zone import OriginPair
+from honeydue.production.application.annotations import After
+from honeydue.production.application.args import ApplicationArgs
+from honeydue.production.application.traefik_middlewares import ANNOTATION, chains
 from honeydue.production.kubernetes.manifests import encoded, metadata
 from honeydue.production.kubernetes.namespace import Namespace
-from honeydue.production.stages import Stage, Stages
+from honeydue.production.stages import Stage
 
 TLS_SECRET: Final = "honeydue-origin-tls"
-
-
-@dataclass(frozen=True, kw_only=True)
-class IngressArgs:
-    """The inputs of the Ingress component.
-
-    `origin` is the origin certificate in `strict` SSL mode. If None, the nodes serve plain HTTP.
-    `routes` maps each route to its middleware names. `services` and `after` are Pulumi
-    dependencies: they delay an Ingress until its service exists and Traefik has loaded the
-    middlewares.
-    """
-
-    namespace: Namespace
-    routes: Mapping[Route, tuple[str, ...]]
-    services: Mapping[str, pulumi.Input[pulumi.Resource]]
-    stages: Stages
-    origin: OriginPair | None
-    after: Sequence[pulumi.Input[pulumi.Resource]]
 
 
 class Ingress(pulumi.ComponentResource):
@@ -52,34 +34,52 @@ class Ingress(pulumi.ComponentResource):
     both exist while Cloudflare switches over. The new Ingress is a separate Pulumi resource, not a
     replacement. An interrupted replacement would leave the old Ingress pending deletion. Reverting
     the change would then reuse the old name, and Pulumi would delete the Ingress that is in use.
+
+    An Ingress waits for its service in `workloads`, and for the middlewares in `after`.
     """
 
     serving: pulumi.Resource
     """A resource that is created once the nodes serve traffic in the configured SSL mode."""
 
     def __init__(
-        self, name: str, args: IngressArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        namespace: Namespace,
+        workloads: Mapping[str, pulumi.Resource],
+        args: ApplicationArgs,
+        opts: pulumi.ResourceOptions,
+        *,
+        after: After,
     ) -> None:
         super().__init__("honeydue:kubernetes:Ingress", name, None, opts)
-        child = args.namespace.inside(self)
-        prerequisites = [*args.after, *(args.services[route.service_name] for route in args.routes)]
+        child = namespace.inside(self)
+        routes = chains(args.settings)
+        prerequisites = [*after, *(workloads[route.service_name] for route in routes)]
         tls = args.origin is not None
         if args.origin is not None:
-            prerequisites.append(
-                self._certificate(f"{name}-tls", args.namespace, args.origin, child)
+            certificate = core.Secret(
+                f"{name}-tls",
+                metadata=metadata(TLS_SECRET, namespace.namespace, "ingress"),
+                type="kubernetes.io/tls",
+                data={
+                    "tls.crt": args.origin.certificate.apply(encoded),
+                    "tls.key": args.origin.private_key.apply(encoded),
+                },
+                opts=child,
             )
+            prerequisites.append(certificate)
             name = f"{name}-https"
         ingresses: dict[Route, pulumi.Resource] = {}
         # Create longer paths first, or their requests would briefly match the route for `/`.
-        for route in sorted(args.routes, key=lambda route: -len(route.path)):
+        for route in sorted(routes, key=lambda route: -len(route.path)):
             title = name_of(route, tls=tls)
             longer = [ingresses[other] for other in ingresses if other.host == route.host]
             held = child.merge(args.stages.hold(Stage.ROUTE, title))
             ingresses[route] = networking.Ingress(
                 title,
                 metadata={
-                    **metadata(title, args.namespace.namespace, "ingress"),
-                    "annotations": _annotations(args.routes[route], tls=tls),
+                    **metadata(title, namespace.namespace, "ingress"),
+                    "annotations": _annotations(routes[route], tls=tls),
                 },
                 spec=spec(route, tls=tls),
                 opts=held.merge(pulumi.ResourceOptions(depends_on=[*prerequisites, *longer])),
@@ -97,21 +97,6 @@ class Ingress(pulumi.ComponentResource):
             ),
         )
         self.register_outputs({})
-
-    @staticmethod
-    def _certificate(
-        name: str, namespace: Namespace, origin: OriginPair, opts: pulumi.ResourceOptions
-    ) -> core.Secret:
-        return core.Secret(
-            name,
-            metadata=metadata(TLS_SECRET, namespace.namespace, "ingress"),
-            type="kubernetes.io/tls",
-            data={
-                "tls.crt": origin.certificate.apply(encoded),
-                "tls.key": origin.private_key.apply(encoded),
-            },
-            opts=opts,
-        )
 
 
 def name_of(route: Route, *, tls: bool) -> str:

@@ -7,21 +7,17 @@ from dataclasses import dataclass
 
 import pulumi
 
-from honeydue.config.models.dns import DnsSettings
+from honeydue.config.models.settings import Settings
 from honeydue.production.cloudflare.credentials import refuse_other_credentials
 from honeydue.production.cloudflare.records import Dns, DnsArgs
-from honeydue.production.cloudflare.zone import Zone, ZoneArgs
+from honeydue.production.cloudflare.zone import Zone
 from honeydue.production.hetzner.addresses import NodeAddress
 
 
 @dataclass(frozen=True, kw_only=True)
 class EdgeArgs:
-    dns: DnsSettings
+    settings: Settings
     is_offline: bool
-    hosts: Sequence[str]
-    stack: str
-    shared: bool
-    """True if the old cluster of a move also uses the zone (docs/moving-in.md)."""
     parked: Mapping[str, str]
     """During a move, maps each hostname that the old cluster serves to a temporary DNS name.
 
@@ -30,22 +26,15 @@ class EdgeArgs:
 
 
 class Edge(pulumi.ComponentResource):
-    """The Cloudflare zone's TLS settings.
+    """The Cloudflare zone's TLS settings. Call `route_traffic` later to add the DNS records."""
 
-    Call `route_traffic` later to add the DNS records.
-    """
-
-    def __init__(
-        self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
-    ) -> None:
-        guarded = refuse_other_credentials()
-        super().__init__("honeydue:cloudflare:Edge", name, None, guarded.merge(opts))
+    def __init__(self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions) -> None:
+        super().__init__(
+            "honeydue:cloudflare:Edge", name, None, refuse_other_credentials().merge(opts)
+        )
         self._name = name
         self._args = args
-        dns = args.dns
-        child = pulumi.ResourceOptions(parent=self)
-        zone_args = ZoneArgs(dns=dns, hosts=args.hosts, shared=args.shared)
-        self.zone = Zone(name, zone_args, child)
+        self.zone = Zone(name, args.settings, pulumi.ResourceOptions(parent=self))
         self.register_outputs({})
 
     def route_traffic(
@@ -61,19 +50,15 @@ class Edge(pulumi.ComponentResource):
         `after` is a resource that is ready once the nodes can serve traffic. Each record depends on
         `after` directly, because Pulumi ignores indirect dependencies when it orders deletions.
         """
-        hosts = {host: self._args.parked.get(host, host) for host in self._args.hosts}
-        ssl = self.zone.set_ssl(after=after)
-        Dns(
-            self._name,
-            DnsArgs(
-                zone_id=self._args.dns.zone_id,
-                is_offline=self._args.is_offline,
-                hosts=hosts,
-                addresses=addresses,
-                servers=servers,
-                down=down,
-                stack=self._args.stack,
-                after=(after, ssl),
-            ),
-            pulumi.ResourceOptions(parent=self),
+        settings, parked = self._args.settings, self._args.parked
+        dns_args = DnsArgs(
+            zone_id=settings.dns.zone_id,
+            is_offline=self._args.is_offline,
+            hosts={host: parked.get(host, host) for host in settings.hosts},
+            addresses=addresses,
+            servers=servers,
+            down=down,
+            stack=settings.stack,
+            after=(after, self.zone.set_ssl(after=after)),
         )
+        Dns(self._name, dns_args, pulumi.ResourceOptions(parent=self))

@@ -7,14 +7,13 @@ from these resources and not from the servers.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import IPv6Address
 
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.models.cluster import ClusterSettings
+from honeydue.config.models.settings import Settings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,22 +27,13 @@ class NodeAddress:
     ipv6_id: pulumi.Output[int]
 
 
-@dataclass(frozen=True, kw_only=True)
-class AddressesArgs:
-    cluster: ClusterSettings
-    labels: Mapping[str, str]
-    protect: bool
-
-
 class Addresses(pulumi.ComponentResource):
     """The primary IPs of all nodes."""
 
     nodes: tuple[NodeAddress, ...]
     """The addresses of each node, in the order of honeydue:cluster.nodes."""
 
-    def __init__(
-        self, name: str, args: AddressesArgs, opts: pulumi.ResourceOptions | None = None
-    ) -> None:
+    def __init__(self, name: str, settings: Settings, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:hetzner:Addresses", name, None, opts)
 
         def primary(node: str, family: str, location: str) -> hcloud.PrimaryIp:
@@ -53,8 +43,8 @@ class Addresses(pulumi.ComponentResource):
                 type=family,
                 location=location,
                 auto_delete=False,  # Keep the address when its server is deleted.
-                delete_protection=args.protect,
-                labels=args.labels,
+                delete_protection=settings.protect,
+                labels=settings.labels,
                 opts=pulumi.ResourceOptions(
                     parent=self,
                     # A primary IP cannot change location. It stays protected until its node has
@@ -64,8 +54,8 @@ class Addresses(pulumi.ComponentResource):
             )
 
         addresses = []
-        for node in args.cluster.nodes:
-            location = args.cluster.location_of(node)
+        for node in settings.cluster.nodes:
+            location = settings.cluster.location_of(node)
             v4 = primary(node.name, "ipv4", location)
             v6 = primary(node.name, "ipv6", location)
             addresses.append(

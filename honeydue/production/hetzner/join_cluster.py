@@ -114,9 +114,9 @@ def _nodes_to_remove(cluster: ClusterSettings, plan: ServerPlan, lost: set[str])
     """
     if pulumi.runtime.is_dry_run():
         return []
-    if lost and not plan.new:
-        return sorted(lost - {node.name for node in cluster.nodes})
-    return sorted(lost)
+    if plan.new:
+        return sorted(lost)
+    return sorted(lost - {node.name for node in cluster.nodes})
 
 
 def remove_lost_node(api: Cluster, name: str, report: Report) -> None:

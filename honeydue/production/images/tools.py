@@ -25,14 +25,7 @@ WIDTH: Final = 300
 class BuildError(OpsError):
     """A failed build. The message has the cause, the tool's last output lines and the fix."""
 
-    def __init__(
-        self,
-        cause: str,
-        fix: str,
-        output: str = "",
-        *,
-        tool: str = "",
-    ) -> None:
+    def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-LINES:]
         super().__init__("\n  ".join([cause, *(f"| {shortened(line)}" for line in lines)]), fix)
         self.output = output

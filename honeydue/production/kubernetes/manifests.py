@@ -82,18 +82,25 @@ def resources(*, cpu: str, memory: str) -> core.ResourceRequirementsArgsDict:
     return {"requests": {"cpu": cpu, "memory": memory}, "limits": {"memory": memory}}
 
 
+def probe(
+    action: core.ProbeArgsDict, *, period: int, failures: int, timeout: int = 3
+) -> core.ProbeArgsDict:
+    """Return a probe with this action, such as `http_get`. The durations are in seconds."""
+    return {
+        **action,
+        "timeout_seconds": timeout,
+        "period_seconds": period,
+        "failure_threshold": failures,
+    }
+
+
 def liveness_probe(port: str) -> core.ProbeArgsDict:
     """Return a TCP liveness probe.
 
     A pod that is overloaded or cannot reach its database should only become unready. Restarting it
     would discard its work and increase the load on the other pods.
     """
-    return {
-        "tcp_socket": {"port": port},
-        "timeout_seconds": 3,
-        "period_seconds": 10,
-        "failure_threshold": 6,
-    }
+    return probe({"tcp_socket": {"port": port}}, period=10, failures=6)
 
 
 def strategy(*, singleton: bool) -> apps.DeploymentStrategyArgsDict:

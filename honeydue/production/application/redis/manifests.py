@@ -134,15 +134,7 @@ def redis_deployment(
     script = ["sh", f"/etc/redis/{SCRIPT.name}"]
     memory = max(math.ceil(settings.mebibytes * REDIS.overhead), settings.mebibytes + 64)
     disk = REDIS.disk if settings.mebibytes <= 1024 else f"{5 * settings.mebibytes}Mi"
-
-    def probe(period: int, failures: int) -> core.ProbeArgsDict:
-        return {
-            "exec_": {"command": [*script, ready]},
-            "timeout_seconds": 3,
-            "period_seconds": period,
-            "failure_threshold": failures,
-        }
-
+    check: core.ProbeArgsDict = {"exec_": {"command": [*script, ready]}}
     variables = {
         "SERVICE": f"{REDIS.name}.{NAMESPACE}.svc.cluster.local",
         "PEERS": f"{services.REDIS_PEERS}.{NAMESPACE}.svc.cluster.local",
@@ -182,8 +174,9 @@ def redis_deployment(
         "command": [*script, start],
         "ports": [{"name": "redis", "container_port": REDIS.port, "protocol": "TCP"}],
         "resources": manifests.resources(cpu=f"{REDIS.cpu_millis}m", memory=f"{memory}Mi"),
-        "startup_probe": probe(1, 300),  # reading a long append-only file takes up to 5 minutes
-        "readiness_probe": probe(5, 3),
+        # Reading a long append-only file takes up to 5 minutes.
+        "startup_probe": manifests.probe(check, period=1, failures=300),
+        "readiness_probe": manifests.probe(check, period=5, failures=3),
         "liveness_probe": manifests.liveness_probe("redis"),
     }
     pod_labels = labels(name) | _COPY

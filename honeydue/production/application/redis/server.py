@@ -6,17 +6,15 @@ node is lost, the next pod copies them from the standby, a replica on another no
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 import pulumi
 import pulumi_random as random
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.config.hashing import content_hash
-from honeydue.config.models.redis import RedisSettings
 from honeydue.config.models.services import REDIS_COPIES, REDIS_PEERS, REDIS_STANDBY
-from honeydue.production.application.annotations import SKIP_AWAIT, workload_annotations
+from honeydue.production.application.annotations import SKIP_AWAIT, After, workload_annotations
+from honeydue.production.application.args import ApplicationArgs
 from honeydue.production.application.redis.manifests import (
     REDIS,
     copies_service,
@@ -27,19 +25,7 @@ from honeydue.production.application.redis.manifests import (
 )
 from honeydue.production.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.production.kubernetes.namespace import Namespace
-from honeydue.production.stages import Stage, Stages
-
-
-@dataclass(frozen=True, kw_only=True)
-class RedisArgs:
-    """The inputs of the Redis component. `after` is added to its Deployment's `depends_on`."""
-
-    namespace: Namespace
-    settings: RedisSettings
-    stages: Stages
-    monitored: bool = False
-    has_standby: bool = False
-    after: tuple[pulumi.Resource, ...] = ()
+from honeydue.production.stages import Stage
 
 
 class Redis(pulumi.ComponentResource):
@@ -49,10 +35,16 @@ class Redis(pulumi.ComponentResource):
     """The variables for Redis's clients: REDIS_URL, with the password, and REDIS_PASSWORD."""
 
     def __init__(
-        self, name: str, args: RedisArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        namespace: Namespace,
+        args: ApplicationArgs,
+        opts: pulumi.ResourceOptions,
+        *,
+        after: After,
     ) -> None:
         super().__init__("honeydue:kubernetes:Redis", name, None, opts)
-        namespace = args.namespace
+        settings = args.settings
         password = random.RandomPassword(
             f"{name}-password",
             length=40,
@@ -60,7 +52,7 @@ class Redis(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self),
         ).result
         child = namespace.inside(self)
-        conf = redis_files(args.settings, monitored=args.monitored)
+        conf = redis_files(settings.redis, monitored=bool(settings.alerts))
         config = core.ConfigMap(
             f"{name}-config",
             metadata=metadata(
@@ -96,16 +88,14 @@ class Redis(pulumi.ComponentResource):
             for title, service in ((REDIS_PEERS, peers_service()), (REDIS_COPIES, copies_service()))
         ]
         meta = metadata(REDIS.name, namespace.namespace, REDIS.name)
-        spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
+        spec = redis_deployment(settings.redis, config=name_of(config), secret=name_of(secret))
         held = child.merge(args.stages.hold(Stage.WORKLOAD, REDIS.name))
         server = apps.Deployment(
             f"{name}-server",
             metadata={**meta, "annotations": workload_annotations(spec, replicas=1)},
             spec=spec,
             # The Namespace component includes the pod's PriorityClass.
-            opts=held.merge(
-                pulumi.ResourceOptions(depends_on=[namespace, *discovery, *args.after])
-            ),
+            opts=held.merge(pulumi.ResourceOptions(depends_on=[namespace, *discovery, *after])),
         )
         held = child.merge(args.stages.hold(Stage.PREREQUISITES))
         serving = core.Service(
@@ -114,10 +104,10 @@ class Redis(pulumi.ComponentResource):
             spec=redis_service(),
             opts=held.merge(pulumi.ResourceOptions(depends_on=[server])),
         )
-        if args.has_standby:  # No update waits for it, because a lost node can leave it pending.
+        if settings.has_redis_standby:  # No update waits for it: a lost node can leave it pending.
             meta = metadata(REDIS_STANDBY, namespace.namespace, REDIS_STANDBY)
             spec = redis_deployment(
-                args.settings, config=name_of(config), secret=name_of(secret), is_standby=True
+                settings.redis, config=name_of(config), secret=name_of(secret), is_standby=True
             )
             apps.Deployment(
                 f"{name}-standby",

@@ -6,17 +6,17 @@ import pulumi
 import pytest
 
 from honeydue.production.cloudflare.records import Dns, DnsArgs
-from honeydue.production.cloudflare.zone import Zone, ZoneArgs
+from honeydue.production.cloudflare.zone import Zone
 from honeydue.production.hetzner.addresses import NodeAddress
 from tests.support import recording, sample
 
 
 @pytest.mark.usefixtures("vendors")
 def test_a_stack_that_does_not_manage_the_zone_changes_none_of_its_settings() -> None:
-    dns = sample.settings().dns.model_copy(update={"manage_zone": False})
+    settings = sample.settings(sample.config("dns.manageZone", False))
 
     def program() -> None:
-        zone = Zone("edge", ZoneArgs(dns=dns, hosts=[], shared=False))
+        zone = Zone("edge", settings)
         zone.set_ssl(after=zone)
 
     assert recording.record(program).all("ZoneSetting") == []

@@ -117,14 +117,8 @@ def up(
             for number, name in enumerate(NODES, start=1)
         ]
         args = NodesArgs(
-            cluster=SETTINGS.cluster,
+            settings=SETTINGS,
             plan=plan,
-            labels=SETTINGS.labels,
-            protect=True,
-            token=SETTINGS.hcloud_token,
-            operator=SETTINGS.operator,
-            k3s=SETTINGS.k3s,
-            registry=None,
             addresses=addresses,
             pki=cast(Any, pki),
             api=known(production.cluster),
