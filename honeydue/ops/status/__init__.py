@@ -1,1 +1,1 @@
-"""Implements `ops status`: takes a readings of production, checks it and formats the result."""
+"""Implements `ops status`: takes readings of production, checks it and formats the result."""

@@ -7,19 +7,17 @@ from dataclasses import replace
 from typing import Final
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import in_app_namespace
 from honeydue.health.findings import Finding, Kind
 from honeydue.health.pods import stopped_service
 from honeydue.health.redis import REDIS_STANDBY
-from honeydue.ops.status.lines import Line
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings
 from honeydue.release.drift.detection import Drift
 
 _MAX_DRIFTS: Final = 5
 
 
-def stopped_services(readings: Readings, _: Cluster) -> Iterator[Line]:
+def stopped_services(readings: Readings) -> Iterator[Line]:
     """Report the services without replicas, unless they are already reported as drift."""
     explained = {REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(readings))}
     for deployment in filter(in_app_namespace, readings.objects.deployments):
@@ -42,7 +40,7 @@ def _drifts_to_report(readings: Readings) -> list[Drift]:
     return drifts
 
 
-def check(readings: Readings, _: Cluster) -> Iterator[Line]:
+def check(readings: Readings) -> Iterator[Line]:
     drifts, running = _drifts_to_report(readings), readings.running_command
     # A command on another machine, or a Pulumi update, may still be changing these objects.
     may_be_changing = bool(running or (readings.state.pending and not readings.operation))

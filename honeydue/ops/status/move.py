@@ -13,8 +13,7 @@ from honeydue.errors import OpsError
 from honeydue.health.expiry import due
 from honeydue.health.findings import Fact, Finding, Kind
 from honeydue.health.pods import stopped_service
-from honeydue.ops.status.lines import Line
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings
 from honeydue.production.alerts import reminders
 from honeydue.production.cloudflare.move_records import cluster_with_the_users
 from honeydue.release.planning.advice import Advice, Step

@@ -7,7 +7,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
 from honeydue.diagnostics.diagnosis import diagnose, is_one_off
@@ -15,11 +14,10 @@ from honeydue.health.findings import Fact, Finding, Kind
 from honeydue.health.pods import TRAEFIK, crash_warnings, is_unavailable, resource_warnings
 from honeydue.health.redis import REDIS_STANDBY
 from honeydue.local.durations import ago
-from honeydue.ops.status.lines import Line
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings
 
 
-def one_offs(readings: Readings, _: Cluster) -> Iterator[Line]:
+def one_offs(readings: Readings) -> Iterator[Line]:
     for pod in filter(is_one_off, readings.objects.pods):
         if status_of(pod).phase in ("Pending", "Running"):
             began = created(pod)
@@ -30,17 +28,17 @@ def one_offs(readings: Readings, _: Cluster) -> Iterator[Line]:
                 yield Finding(name_of(pod), "still running", cause, fix, critical=False)
 
 
-def check(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+def check(readings: Readings) -> Iterator[Line]:
     findings = diagnose(readings.objects)
     explained = {REDIS_STANDBY, *(finding.about for finding in findings)}
     findings += _unavailable(readings, explained)
     if not findings:
         return
-    mask = masking(cluster)
+    mask = masking(readings.api)
     for finding in findings:
         log: tuple[str, ...] = ()
         if finding.critical and finding.pods:
-            log = last_log_lines(cluster, finding.pods[0], mask)
+            log = last_log_lines(readings.api, finding.pods[0], mask)
         yield replace(
             finding,
             message=mask(finding.message),
@@ -49,7 +47,7 @@ def check(readings: Readings, cluster: Cluster) -> Iterator[Line]:
         )
 
 
-def killed(readings: Readings, _: Cluster) -> list[Finding]:
+def killed(readings: Readings) -> list[Finding]:
     pods = [
         pod.to_dict()
         for pod in readings.objects.pods

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import encrypted_settings, secrecy
@@ -15,8 +14,7 @@ from honeydue.errors import OpsError
 from honeydue.health.findings import Fact, Finding, Kind
 from honeydue.local.durations import ago
 from honeydue.ops.pulumi.backend import UpdateSummary
-from honeydue.ops.status.lines import Line, unreachable
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.ops.vendors import images
 from honeydue.release.history.origin import Origin
 from honeydue.release.planning.dangers import missed_changes
@@ -39,9 +37,8 @@ def check(readings: Readings) -> Iterator[Line]:
         age = ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
         if deployed.action == "rollback":
-            yield Fact(
-                "", f"it returned to revision {deployed.source}; see `{suggest.ops('releases')}`"
-            )
+            releases = suggest.ops("releases")
+            yield Fact("", f"it returned to revision {deployed.source}; see `{releases}`")
     if readings.running_command:
         yield Fact("in progress", str(readings.running_command))
         if history.is_partly_applied:
@@ -120,9 +117,9 @@ def plaintext_secrets(readings: Readings) -> Iterator[Line]:
         )
 
 
-def missing_images(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+def missing_images(readings: Readings) -> Iterator[Line]:
     try:
-        missing = images.lost_in_use(readings.stack, cluster)
+        missing = images.lost_in_use(readings.stack, readings.api)
     except OpsError as error:
         yield unreachable("the registry", error, critical=False)
         return

@@ -13,47 +13,41 @@ from honeydue.clients.kubernetes import jobs
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import filled, name_of
-from honeydue.config.models.services import Services
-from honeydue.diagnostics.diagnosis import Objects
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Fact, Finding
 from honeydue.health.jobs import job_problem, runs_of
 from honeydue.health.objects import has_condition
 from honeydue.local.durations import ago
+from honeydue.ops.status.readings import Readings
 
 
-def overview(services: Services, objects: Objects) -> Iterator[tuple[str, str]]:
-    """Yield each scheduled service's name with a summary of its last success and next run."""
-    for name, cron_job in _cron_jobs(services, objects).items():
+def overview(readings: Readings) -> Iterator[Fact]:
+    """Summarize each scheduled service's last success and next run."""
+    for cron_job in filter(_has_a_next_run, readings.objects.cron_jobs):
+        if (name := name_of(cron_job)) not in readings.services:
+            continue
         last = filled(cron_job.status).lastSuccessfulTime
         text = f"last succeeded {ago(last)}" if last else "no successful run yet"
         if filled(cron_job.spec).suspend:
-            yield name, f"{text}; the CronJob is suspended"
+            yield Fact(name, f"{text}; the CronJob is suspended")
         else:
-            yield (
-                name,
-                f"{text}; next run on {_due(cron_job, datetime.now(UTC)):%d %b at %H:%M} UTC",
-            )
+            yield Fact(name, f"{text}; next run on {_next_run(cron_job):%d %b at %H:%M} UTC")
 
 
-def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
+def check(readings: Readings) -> Iterator[Finding]:
     """Report the CronJobs whose last run failed or whose next run is overdue.
 
     For database backup jobs this is only a warning, because the backups' age is checked separately.
     """
+    objects = readings.objects
     runs = [job.to_dict() for job in objects.jobs]
     cron_jobs = [cron_job.to_dict() for cron_job in objects.cron_jobs if _has_a_next_run(cron_job)]
     for cron_job in cron_jobs:
         if problem := job_problem(cron_job, runs, datetime.now(UTC)):
-            finding = replace(problem, critical=problem.about in services)
+            finding = replace(problem, critical=problem.about in readings.services)
             own = runs_of(cron_job, runs)
             if own and has_condition(own[-1], "Failed"):
-                finding = _with_log(finding, objects.jobs[runs.index(dict(own[-1]))], cluster)
+                finding = _with_log(finding, objects.jobs[runs.index(dict(own[-1]))], readings.api)
             yield finding
-
-
-def _cron_jobs(services: Services, objects: Objects) -> dict[str, CronJob]:
-    live = {name_of(cron_job): cron_job for cron_job in objects.cron_jobs}
-    return {name: live[name] for name in live if name in services and _has_a_next_run(live[name])}
 
 
 def _has_a_next_run(cron_job: CronJob) -> bool:
@@ -62,14 +56,14 @@ def _has_a_next_run(cron_job: CronJob) -> bool:
     Only a manual edit can cause that, and the drift check reports such edits.
     """
     try:
-        _due(cron_job, datetime.now(UTC))
+        _next_run(cron_job)
     except (CronSimError, StopIteration):
         return False
     return True
 
 
-def _due(cron_job: CronJob, after: datetime) -> datetime:
-    return next(CronSim(filled(cron_job.spec).schedule, after))
+def _next_run(cron_job: CronJob) -> datetime:
+    return next(CronSim(filled(cron_job.spec).schedule, datetime.now(UTC)))
 
 
 def _with_log(finding: Finding, job: Job, cluster: Cluster) -> Finding:

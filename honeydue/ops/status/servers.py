@@ -7,7 +7,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import name_of
 from honeydue.clients.pulumi.state import Type
 from honeydue.config.versions import SUPPORTED_UNTIL
@@ -18,8 +17,7 @@ from honeydue.health.nodes import node_warnings
 from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import ago
 from honeydue.ops.cluster import survey
-from honeydue.ops.status.lines import Line, unreachable
-from honeydue.ops.status.readings import Readings, Source
+from honeydue.ops.status.readings import Line, Readings, Source, unreachable
 from honeydue.ops.vendors import firewall
 from honeydue.production.alerts.expiries import expiries
 
@@ -64,7 +62,7 @@ def undeclared_rules(readings: Readings) -> Iterator[Line]:
         yield Finding("the firewall", "undeclared rule", cause, critical=False, kind=Kind.DRIFT)
 
 
-def maintenance(readings: Readings, _: Cluster) -> Iterator[Line]:
+def maintenance(readings: Readings) -> Iterator[Line]:
     plan = readings.maintenance
     if error := readings.forged:
         yield Finding(
@@ -76,7 +74,7 @@ def maintenance(readings: Readings, _: Cluster) -> Iterator[Line]:
         yield Finding(f"`nodes {plan.command}`", "unfinished", cause, fix, kind=Kind.NODE)
 
 
-def cordoned_nodes(readings: Readings, _: Cluster) -> Iterator[Line]:
+def cordoned_nodes(readings: Readings) -> Iterator[Line]:
     in_maintenance = readings.maintenance.steps if readings.maintenance else ()
     for node in readings.nodes:
         if node.cordoned and not node.problem and node.name not in in_maintenance:
@@ -85,7 +83,7 @@ def cordoned_nodes(readings: Readings, _: Cluster) -> Iterator[Line]:
             yield Finding(node.name, "cordoned", cause, fix, critical=False)
 
 
-def warnings_and_expiries(readings: Readings, _: Cluster) -> list[Finding]:
+def warnings_and_expiries(readings: Readings) -> list[Finding]:
     now = datetime.now(UTC)
     nodes = [node.to_dict() for node in readings.objects.nodes]
     events = [event.to_dict() for event in readings.objects.events]
@@ -99,7 +97,7 @@ def warnings_and_expiries(readings: Readings, _: Cluster) -> list[Finding]:
     return [*node_warnings(nodes, events, now), *expiring(dates, now)]
 
 
-def traefik(readings: Readings, _: Cluster) -> Iterator[Line]:
+def traefik(readings: Readings) -> Iterator[Line]:
     """Report a deleted Traefik, or pods with outdated settings (see traefik_values.py)."""
     found = [item for item in readings.objects.daemon_sets if name_of(item) == TRAEFIK]
     if not found and readings.state.entries(Type.CHART_CONFIG):

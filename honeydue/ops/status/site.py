@@ -6,14 +6,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import is_terminating, label
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.url_checks import checks_of
 from honeydue.health import requests
 from honeydue.health.findings import Finding, Kind
-from honeydue.ops.status.lines import Line, Traffic
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings, Traffic
 from honeydue.release.verification.evidence import describe_endpoints
 
 
@@ -44,9 +42,9 @@ def broken_urls(readings: Readings) -> Iterator[Finding]:
             yield replace(finding, kind=Kind.RELEASE if by_pod else Kind.ROUTE)
 
 
-def requests_of_users(readings: Readings, cluster: Cluster) -> Iterator[Line]:
+def requests_of_users(readings: Readings) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
-    logged, is_complete, *_ = traffic.read(cluster, requests.WINDOW_SECONDS)
+    logged, is_complete, *_ = traffic.read(readings.api, requests.WINDOW_SECONDS)
     if not is_complete and any(service.hosts for service in readings.services.values()):
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", cause, unknown=True)
@@ -59,17 +57,17 @@ def requests_of_users(readings: Readings, cluster: Cluster) -> Iterator[Line]:
         total = f"{len(own):,}{at_least}"
         limited = f"{sum(request.is_rate_limited for request in own):,}"
         yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(own, 0.95))
-        yield from _failing_service(readings, cluster, name, own)
+        yield from _failing_service(readings, name, own)
 
 
 def _failing_service(
-    readings: Readings, cluster: Cluster, name: str, logged: Sequence[requests.Request]
+    readings: Readings, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
     pods = [pod for pod in readings.objects.pods if label(pod) == name and not is_terminating(pod)]
     own = traffic.served_by(pods, logged)
     if not (problem := requests.problem(name, own)):
         return
-    finding = replace(problem, message="; ".join(describe_endpoints(cluster, own)))
+    finding = replace(problem, message="; ".join(describe_endpoints(readings.api, own)))
     if problem.critical:
         finding = replace(finding, fix="", kind=Kind.RELEASE, service=name)
     yield finding

@@ -7,15 +7,13 @@ from contextlib import suppress
 
 from honeydue import suggest
 from honeydue.clients.cloudflare import CONSOLE, Record
-from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.pulumi.state import Type
 from honeydue.config import stacks
 from honeydue.config.models.dns import DEFAULT_SSL
 from honeydue.errors import OpsError
 from honeydue.health.findings import Finding, Kind
 from honeydue.health.records import is_ours, node_of_record, public_name
-from honeydue.ops.status.lines import Line, unreachable
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.production.cloudflare.check_zone import adopting_the_mode, wrong_mode
 from honeydue.release.planning.targets import unfinished_rebuild
 
@@ -46,7 +44,7 @@ def ssl_mode(readings: Readings) -> Iterator[Line]:
         yield Finding("the zone", "wrong SSL mode", cause, fix, kind=Kind.STATE)
 
 
-def dns_records(readings: Readings, _: Cluster) -> Iterator[Line]:
+def dns_records(readings: Readings) -> Iterator[Line]:
     """Report DNS records that were added, edited, renamed or deleted.
 
     `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.

@@ -16,8 +16,8 @@ from honeydue.diagnostics.diagnosis import Objects
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.health.findings import Finding, Kind
 from honeydue.ops.pulumi.backend import UpdateSummary
-from honeydue.ops.status import checks, lines, traffic
-from honeydue.ops.status.readings import Readings
+from honeydue.ops.status import checks, site
+from honeydue.ops.status.readings import Line, Readings
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.origin import Origin
 from tests.support import releases
@@ -42,7 +42,7 @@ def readings_of(prod: FakeProduction, cluster: FakeCluster) -> Readings:
     return Readings(prod.stack, state=prod.stack.backend.state(), cluster=cluster, objects=listed)
 
 
-def findings(lines: Iterable[lines.Line]) -> list[Finding]:
+def findings(lines: Iterable[Line]) -> list[Finding]:
     return [line for line in lines if isinstance(line, Finding)]
 
 
@@ -80,7 +80,7 @@ def test_a_failing_url_is_blamed_on_the_release_unless_it_has_no_route(
 ) -> None:
     """A redirect loop has no status."""
     result = UrlResult("api", "https://api.myhoneydue.com/", status, 0, "an error")
-    (finding,) = traffic.broken_urls(Readings(prod.stack, url_results=[result]))
+    (finding,) = site.broken_urls(Readings(prod.stack, url_results=[result]))
     assert (finding.kind, finding.service) == (kind, "api")
 
 
@@ -100,7 +100,9 @@ def test_requests_that_hang_until_cloudflare_gives_up_are_blamed_on_their_servic
     }
     entries = [entry | {"ClientHost": f"192.0.2.{number % clients}"} for number in range(10)]
     traefik = running("traefik", "\n".join(map(json.dumps, entries)))
-    lines = checks.CLUSTER_CHECKS["requests"](readings_of(prod, running("api")), traefik)
+    readings = readings_of(prod, running("api"))
+    readings.cluster = traefik
+    lines = checks.CLUSTER_CHECKS["requests"](readings)
     assert [(found.kind, found.service, found.critical) for found in findings(lines)] == blamed
 
 
@@ -130,7 +132,7 @@ def test_a_full_redis_is_an_outage_and_a_missing_copy_is_a_warning(
     standby = typed(Deployment, {"metadata": {"name": "redis-standby"}})
     objects = Objects(pods=[*cluster.all(Pod), copy], deployments=[standby])
     lines = checks.CLUSTER_CHECKS["Redis"](
-        Readings(prod.stack, objects=objects), prod.stack.connect()
+        Readings(prod.stack, objects=objects, cluster=prod.stack.connect())
     )
     assert [finding.critical for finding in findings(lines)] == [row[0] for row in expected]
 
@@ -141,7 +143,7 @@ def test_a_damaged_redis_file_is_a_warning_for_a_day(
 ) -> None:
     """test_redis_sh.py shows that the script logs this line."""
     cluster = running("redis", "damaged file: its end could not be read\n", hours * 60)
-    lines = checks.CLUSTER_CHECKS["Redis data"](readings_of(prod, cluster), cluster)
+    lines = checks.CLUSTER_CHECKS["Redis data"](readings_of(prod, cluster))
     assert [finding.critical for finding in findings(lines)] == [False] * warnings
 
 
@@ -155,6 +157,6 @@ def test_a_route_that_an_unfinished_run_has_replaced_is_no_manual_change(
     )
     rule = {"host": f"{host}.myhoneydue.com", "http": {"paths": [{"path": "/"}]}}
     ingress = {"metadata": {"name": host}, "spec": {"rules": [rule]}}
-    readings = readings_of(prod, cluster := FakeCluster())
+    readings = readings_of(prod, FakeCluster())
     readings.drifts = [Drift("Ingress", "", ingress, {}, urn=":Ingress$")]
-    assert len(findings(checks.CLUSTER_CHECKS["objects"](readings, cluster))) == count
+    assert len(findings(checks.CLUSTER_CHECKS["objects"](readings))) == count

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest import mock
 
 import pytest
 import yaml
@@ -12,6 +13,7 @@ from lightkube.resources.batch_v1 import CronJob, Job
 from honeydue.diagnostics.diagnosis import Objects
 from honeydue.ops.setup import staging
 from honeydue.ops.status import schedules
+from honeydue.ops.status.readings import Readings
 from tests.support import sample, shipped
 from tests.support.fake_cluster import FakeCluster, typed
 
@@ -45,9 +47,10 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
         "spec": {"schedule": "0 3 * * *"},
         "status": {"lastScheduleTime": before(last_run)},
     }
-    services = sample.settings(sample.GROWN).services
     objects = Objects(cron_jobs=[typed(CronJob, cron_job)], jobs=[typed(Job, job) for job in jobs])
-    findings = schedules.check(services, objects, FakeCluster())
+    readings = Readings(mock.Mock(), cluster=FakeCluster(), objects=objects)
+    readings.services = sample.settings(sample.GROWN).services
+    findings = schedules.check(readings)
     for finding, cause in zip(findings, causes, strict=True):
         assert cause in finding.cause
 

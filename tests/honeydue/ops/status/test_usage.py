@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from unittest import mock
 
 from honeydue.ops.status import usage
+from honeydue.ops.status.readings import Readings
 from tests.support.boots import boot, k3s
 from tests.support.fake_cluster import FakeCluster
 
@@ -30,7 +32,9 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
     summary = json.dumps(node) if node else ""
     cluster = FakeCluster()
     cluster.others = {"/metrics": size, "stats/summary": summary}
-    findings = usage.check(cluster, [cluster.nodes()["honeydue-1"]])
+    findings = usage.check(
+        Readings(mock.Mock(), cluster=cluster, nodes=[cluster.nodes()["honeydue-1"]])
+    )
     return {finding.about: finding.cause for finding in findings}
 
 
