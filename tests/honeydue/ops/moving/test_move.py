@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -23,6 +24,7 @@ from honeydue.ops.frame import Outcome
 from honeydue.release.drift.detection import Drift
 from honeydue.release.history.switch import Switch
 from honeydue.release.verification import streak
+from rehearsal.home import REPOSITORY
 from tests.honeydue.ops.moving.two_clusters import (
     ADMIN,
     APEX,
@@ -411,6 +413,18 @@ def test_no_cluster_is_started_while_a_database_switch_is_unfinished(
     assert not clusters.old.runs("worker")
     assert prod.ops(suggested(prod, "to proceed anyway")) == 0
     assert (clusters.serving, clusters.old.runs("worker")) == ({"old"}, True)
+
+
+def test_a_switch_of_4_1_also_keeps_a_move_from_starting(
+    prod: FakeProduction, clusters: TwoClusters
+) -> None:
+    """That version kept an unfinished switch in a ConfigMap, and not in the history."""
+    stored = json.loads(
+        (REPOSITORY / "tests/support/stored/cluster/database-switch.json").read_text()
+    )
+    stored["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat()
+    prod.cluster.others["configmaps/database-switch"] = stored
+    refuses(prod, clusters, "move --yes", "ops database switch restored --to 2")
 
 
 @pytest.mark.parametrize(("minute", "wait"), [(55, 6), (59, 2), (0, 1)])
