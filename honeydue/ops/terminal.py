@@ -81,6 +81,10 @@ def say(text: str, color: str = "") -> None:
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
 
 
+def warn(text: str) -> None:
+    say(f"warning: {text}", "yellow")
+
+
 @contextmanager
 def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
     """Show what the command is waiting for. Inside the block, print only with `say`.
@@ -241,18 +245,14 @@ class Clock:
     """Prints progress lines, each prefixed with the elapsed time."""
 
     def __init__(self) -> None:
-        self.began = datetime.now(UTC)
+        self._began = datetime.now(UTC)
         self._printed: set[str] = set()
-
-    @property
-    def seconds(self) -> float:
-        return (datetime.now(UTC) - self.began).total_seconds()
 
     def say_once(self, line: str, color: str = "") -> None:
         if line in self._printed:
             return
         self._printed.add(line)
-        minutes, seconds = divmod(round(self.seconds), 60)
+        minutes, seconds = divmod(round((datetime.now(UTC) - self._began).total_seconds()), 60)
         say(f"{minutes:3}:{seconds:02}  {line}", color)
 
 
