@@ -47,13 +47,6 @@ def revision_annotation(
     return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 
 
-def change_cause(revision: pulumi.Input[str] | None, code: str) -> pulumi.Input[str]:
-    """Name our revision too, because several can share a commit, and differ in their secrets."""
-    if revision is None:
-        return code
-    return pulumi.Output.concat("honeydue revision ", revision, ", ", code)
-
-
 def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
     """Return a workload's metadata from Pulumi's state before this run. Empty if it is new."""
     workloads = [*previous.of_type(Type.DEPLOYMENT), *previous.of_type(Type.CRON_JOB)]

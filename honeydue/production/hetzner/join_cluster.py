@@ -101,22 +101,14 @@ async def check_cluster_and_remove_lost_nodes(
     api = await peek(client)
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
-        for name in _nodes_to_remove(cluster, plan, nodes.keys() - project.names):
+        if pulumi.runtime.is_dry_run():
+            return
+        lost = nodes.keys() - project.names
+        # A lost node in the config is removed only if it would keep new servers from joining.
+        if not plan.new:
+            lost -= {node.name for node in cluster.nodes}
+        for name in sorted(lost):
             await asyncio.to_thread(remove_lost_node, api, name, _log_progress)
-
-
-def _nodes_to_remove(cluster: ClusterSettings, plan: ServerPlan, lost: set[str]) -> list[str]:
-    """Return which of the `lost` nodes, whose servers are gone, to remove from Kubernetes.
-
-    If this Pulumi run creates servers, return all lost nodes, because a dead member would keep new
-    servers from joining. Otherwise return only the nodes that are no longer in the stack config. A
-    preview removes none.
-    """
-    if pulumi.runtime.is_dry_run():
-        return []
-    if plan.new:
-        return sorted(lost)
-    return sorted(lost - {node.name for node in cluster.nodes})
 
 
 def remove_lost_node(api: Cluster, name: str, report: Report) -> None:
