@@ -23,7 +23,8 @@ def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
     """
     text = "\n".join(secrets)
     lines = [line.strip() for line in text.splitlines() if not line.startswith("-----")]
-    parts = {line for line in lines if len(line) >= shortest} | set(_LONG_WORD.findall(text))
+    words = _LONG_WORD.findall(text.replace("://", " "))  # A masked `//` would hide the URL.
+    parts = {line for line in lines if len(line) >= shortest}.union(words)
     forms = {form for part in parts for form in _encodings(part)}
     known = re.compile("|".join(map(re.escape, sorted(forms, key=len, reverse=True))))
 
