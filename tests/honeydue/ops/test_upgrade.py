@@ -166,6 +166,12 @@ def test_a_switch_of_4_1_is_over_if_4_2_has_started_the_services_since(
     assert prod.ops("rollback --dry-run") == 0
 
 
+@pytest.mark.usefixtures("switching")
+def test_a_switch_of_4_1_outlives_the_cluster_that_a_rebuild_erases(prod: FakeProduction) -> None:
+    assert prod.ops("rebuild --new-keys --allow-danger --yes --stack prod") == 5
+    assert prod.stack.history().switch
+
+
 def test_a_damaged_switch_of_4_1_is_refused(prod: FakeProduction) -> None:
     prod.add_config_map("database-switch", {"switch": "{"})
     prod.refuses("repair --yes", "delete configmap database-switch")
