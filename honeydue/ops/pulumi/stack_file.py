@@ -63,6 +63,9 @@ class StackFile:
             return dict(resolved(settings_in(load(self.file))))
         except FileNotFoundError:
             raise self._missing() from None
+        except OSError as error:
+            what = f"{self.file.name} cannot be read: {error.strerror}"
+            raise OpsError(what, "check its permissions, then rerun the command") from None
         except OpsError:
             if self.has_conflicts():
                 raise ConflictError(self.file) from None

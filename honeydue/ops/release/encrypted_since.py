@@ -8,11 +8,17 @@ from honeydue.config import changes, release_settings
 from honeydue.config.changes import ENVIRONMENT, SECRETS, SERVICES, Config, value
 from honeydue.config.loading.plaintext import has_a_secret
 from honeydue.config.models.service_config import ALL
+from honeydue.errors import OpsError
 from honeydue.release.history.history import History
 
 
 def paths(file: Config, release: Config, history: History) -> list[str]:
-    """Return the settings in which `release` would bring such a value back to the stack file."""
+    """Return the settings in which `release` would bring such a value back to the stack file.
+
+    Raises OpsError if the file's secrets are malformed.
+    """
+    if not isinstance(file.get(SECRETS) or {}, dict):
+        raise OpsError(f"{SECRETS} must map names to values")
     own = release.get(SECRETS) or {}
     added = {name: text for name, text in (file.get(SECRETS) or {}).items() if name not in own}
     configs = [file, *(other.settings for other in history.releases.values())]

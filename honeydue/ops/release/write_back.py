@@ -40,10 +40,10 @@ def discarded_secrets(stack: Stack, plan: Plan) -> Iterator[Danger]:
         return
     try:
         file = stack.settings.decrypted()
+        wanted = encrypted_since.with_release(file, plan.release.settings, plan.history)
     except OpsError:  # Then it will not be written either.
         return
     deployed = plan.history.releases_of(plan.history.kept)
-    wanted = encrypted_since.with_release(file, plan.release.settings, plan.history)
     for path in changes.difference(file, wanted):
         used = [changes.value(release.settings, path) for release in deployed]
         if path.startswith(changes.ENCRYPTED) and changes.value(file, path) not in (None, *used):

@@ -151,12 +151,17 @@ def test_an_older_settings_file_as_in_a_second_clone(
     assert re.search("DANGER: .*backups", prod.output)
 
 
+@pytest.mark.parametrize("text", ["half an edit: {", "config: {honeydue:secrets: [a]}", None])
 def test_a_broken_settings_file_does_not_block_a_rollback(
-    prod: FakeProduction, program: FakeProgram
+    prod: FakeProduction, program: FakeProgram, text: str | None
 ) -> None:
     program.up(NEW)
-    prod.file.write_text("half an edit: {")
-    assert prod.ops("rollback --yes") == 0
+    if text:
+        prod.file.write_text(text)
+    else:  # No permission makes a file unreadable for root.
+        prod.file.unlink()
+        prod.file.mkdir()
+    assert prod.run("rollback --yes") == 0
     assert program.running() == "aaaaaaa"
     assert "was not written" in prod.output
 
