@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from honeydue.release.history.store import LOG, STASH
 from scripts.bench.timing import Run, timed
-from tests.support.actions import DEPLOY, SERVICES, api_image, change
+from tests.support.actions import DEPLOY, SERVICES, change, templates
 from tests.support.operator import OPS, Operator
 
 RUNS: Final = 3
@@ -52,7 +52,9 @@ def enlarge(operator: Operator) -> None:
     """Multiply the services and the variables, in two releases so that one can be rolled back."""
     print("Deploying the large production, which is not timed", flush=True)
     settings = operator.settings()
-    service = {"image": api_image(operator), "port": 8000, "secrets": "all", "calls": ["redis"]}
+    # Unlike api's image, this one needs no mounted key and no connection to the database.
+    image = templates(operator)["admin"]["spec"]["containers"][0]["image"]
+    service = {"image": image, "port": 3000, "secrets": "all", "calls": ["redis"]}
     service |= {"cpu": "10m", "memory": "64Mi"}
     added = range((FACTOR - 1) * len(settings[SERVICES]))
     change(operator, {f"service{number}": service for number in added})
