@@ -44,8 +44,9 @@ def test_a_redirect_to_the_same_path_passes_if_the_other_host_does(
 
 @pytest.mark.parametrize(("old", "new"), [(200, 500), (500, 200)])
 def test_a_moves_trial_follows_the_redirect_within_the_new_cluster(
-    prod: FakeProduction, old: int, new: int
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, old: int, new: int
 ) -> None:
+    monkeypatch.setattr("honeydue.diagnostics.urls.TIMEOUT_SECONDS", 1)
     add_access_log(prod)
     edits = {"services.api.hosts": ["www", "api"], "services.api.smokeTest": ["/version"]}
     FakeProgram(prod).up(edits)

@@ -412,6 +412,8 @@ def drop_every_packet(connection: socket.socket) -> None:
 
 def test_a_dump_fails_soon_after_its_connection_dies_silently(pods: Pods, server: Postgres) -> None:
     server.query("CREATE TABLE notes AS SELECT 1 AS n")
+    # Each of the script's timeouts becomes a tenth as long.
+    pods.wrap("pg_dump", 'sed -i "s/0$//" "$PGSERVICEFILE"; exec $real "$@"')
     finished = threading.Event()
 
     class Connection(BaseRequestHandler):
