@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from honeydue import suggest
+from honeydue.config.changes import READING_TOKEN
 from honeydue.health.findings import Finding, Kind
 
 _NODES_PAGE: Final = "docs/nodes.md#add-remove-or-resize-a-node"
@@ -35,7 +36,7 @@ def of_a_pull(node: str, image: str) -> Sequence[Explanation]:
 
     "failed to authorize" is no evidence: containerd begins every error of a token request with it.
     """
-    set_token = suggest.pulumi("config set --secret --path docker:registryAuth[0].password")
+    set_token = suggest.pulumi("config set --secret --path", READING_TOKEN)
     denied = r"\b40[13]\b|nauthorized|no basic auth|denied|orbidden"
     is_prebuilt = re.search(r":[^/]+@", image)  # The images that we build are run without a tag.
     inspect = f"docker buildx imagetools inspect {shlex.quote(image)}"

@@ -12,6 +12,7 @@ import pulumi
 from honeydue import suggest
 from honeydue.clients import registry
 from honeydue.config import changes
+from honeydue.config.changes import READING_TOKEN
 from honeydue.config.models import services
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError
@@ -28,7 +29,7 @@ def check(plan: Plan) -> None:
 
     is_new_login = "docker:registryAuth" in changed
     if is_new_login:
-        setting = "docker:registryAuth[0].password"
+        setting = READING_TOKEN
         if _is_rejected(setting, registry.may(reader, "", "read")):
             raise _rejection(reader, setting, "pull images")
 
