@@ -60,10 +60,7 @@ def run(*command: str) -> str:
 
 
 def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
-    try:
-        done = processes.run(*command, stdin=stdin)
-    except OpsError as error:
-        raise BuildError(error.what, error.fix) from None
+    done = processes.run(*command, stdin=stdin)
     if done.returncode:
         raise tool_error(command, (done.stdout + done.stderr).decode(errors="replace"))
     return bytes(done.stdout)

@@ -12,7 +12,7 @@ import pulumi
 from honeydue import suggest
 from honeydue.clients import registry
 from honeydue.config import changes
-from honeydue.config.changes import READING_TOKEN
+from honeydue.config.changes import READING_TOKEN, WRITING_TOKEN
 from honeydue.config.models import services
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError
@@ -28,19 +28,16 @@ def check(plan: Plan) -> None:
     changed = changes.difference(plan.history.infrastructure, settings.config)
 
     is_new_login = "docker:registryAuth" in changed
-    if is_new_login:
-        setting = READING_TOKEN
-        if _is_rejected(setting, registry.may(reader, "", "read")):
-            raise _rejection(reader, setting, "pull images")
+    if is_new_login and _is_rejected(READING_TOKEN, registry.may(reader, "", "read")):
+        raise _rejection(reader, READING_TOKEN, "pull images")
 
     built = services.built(settings.services)
     is_new_writer = is_new_login or any(path.startswith("honeydue:registry") for path in changed)
     if is_new_writer and settings.registry and built:
-        setting = "honeydue:registry.token"
-        writer = replace(reader, token=settings.registry.token.get_secret_value())
+        writer = replace(registry.push_credentials(settings), timeout=OPTIONAL_SECONDS)
         image = f"{settings.image_prefix}-{built[0].name}".removeprefix(f"{writer.server}/")
-        if _is_rejected(setting, registry.may(writer, image, "write")):
-            error = _rejection(writer, setting, f"push {image}")
+        if _is_rejected(WRITING_TOKEN, registry.may(writer, image, "write")):
+            error = _rejection(writer, WRITING_TOKEN, f"push {image}")
             if not plan.replaces_lost_servers:
                 raise error
             pulumi.log.warn(str(error))  # Production may be down, and its images usually exist.
