@@ -20,11 +20,11 @@ from honeydue.clients.kubernetes.client import NAMESPACE, Kubernetes, path
 from honeydue.clients.kubernetes.log_lines import masking
 from honeydue.clients.kubernetes.objects import (
     container_statuses,
-    is_true,
     label,
     metadata,
     name_of,
     node_of,
+    not_ready,
 )
 from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import PRE_DEPLOY
@@ -87,7 +87,7 @@ class Recording:
         pods = threads.start(partial(self.cluster.all, Pod, with_ended=True))
         mask = masking(self.cluster)
         # A request for a log on an unreachable node would time out.
-        lost = {name_of(node) for node in nodes.result() if not is_true(node, "Ready")}
+        lost = not_ready(nodes.result())
         logs = []
         for pod in sorted(pods.result(), key=name_of):
             if node_of(pod) in lost or {label(pod), node_of(pod)}.isdisjoint(self.names):

@@ -46,35 +46,26 @@ class LockHolder:
 
         A process on another machine cannot be checked, and is assumed to be running.
         """
-        return self.is_local and not is_alive(str(self.process))
+        if not self.is_local:
+            return False
+        state = run("ps", "-o", "stat=", "-p", str(self.process)).stdout.strip()
+        return not state or state.startswith("Z")  # Z: a zombie process
 
 
 def current(cluster: Cluster) -> LockHolder | None:
     """Return the `ops` command that holds the cluster-wide lock, or None. Raises OpsError."""
-    config_map = cluster.find(ConfigMap, NAME)
-    return read_lock(config_map) if config_map else None
-
-
-def read_lock(config_map: ConfigMap) -> LockHolder:
-    data = config_map.data or {}
-    since = created(config_map)
+    if not (config_map := cluster.find(ConfigMap, NAME)):
+        return None
     try:
-        by = json.loads(data["by"])
+        by = json.loads((config_map.data or {})["by"])
         title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
         process = abs(int(by["process"]))
     except (LookupError, OverflowError, TypeError, ValueError):
-        title = "an unknown command"
-        user = "an unknown user"
-        machine = "an unknown machine"
+        title, user, machine = "an unknown command", "an unknown user", "an unknown machine"
         process = 0
-    return LockHolder(title, user, machine, process, since, uid_of(config_map))
+    return LockHolder(title, user, machine, process, created(config_map), uid_of(config_map))
 
 
 def _printable(text: str) -> str:
     """Return the text, or a placeholder if it would be unsafe to paste into a shell."""
     return text if re.fullmatch(r"[\w .@+-]{1,200}", text) else "(unreadable)"
-
-
-def is_alive(process: str) -> bool:
-    state = run("ps", "-o", "stat=", "-p", process).stdout.strip()
-    return bool(state) and not state.startswith("Z")  # Z: a zombie process

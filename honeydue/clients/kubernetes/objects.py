@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Protocol, TypeVar
 
+from lightkube.models import core_v1
+from lightkube.models.apps_v1 import ReplicaSetCondition
+from lightkube.models.batch_v1 import JobCondition
 from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodSpec, PodStatus
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
-from lightkube.resources.batch_v1 import CronJob
-from lightkube.resources.core_v1 import Pod
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import Node, Pod
 
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 
 AnyValue = TypeVar("AnyValue")
+_WithConditions = Pod | Node | Job | ReplicaSet
+_Condition = core_v1.PodCondition | core_v1.NodeCondition | JobCondition | ReplicaSetCondition
 
 
 class Object(Protocol):
@@ -22,29 +27,6 @@ class Object(Protocol):
 
     @property
     def metadata(self) -> ObjectMeta | None: ...
-
-
-class Condition(Protocol):
-    """An entry of `status.conditions`."""
-
-    @property
-    def type(self) -> str | None: ...
-
-    @property
-    def status(self) -> str | None: ...
-
-    @property
-    def message(self) -> str | None: ...
-
-
-class _Status(Protocol):
-    @property
-    def conditions(self) -> Sequence[Condition] | None: ...
-
-
-class _HasStatus(Protocol):
-    @property
-    def status(self) -> _Status | None: ...
 
 
 def filled(field: AnyValue | None) -> AnyValue:
@@ -95,15 +77,19 @@ def is_terminating(item: Object) -> bool:
     return metadata(item).deletionTimestamp is not None
 
 
-def condition(item: _HasStatus, type_: str) -> Condition | None:
+def condition(item: _WithConditions, type_: str) -> _Condition | None:
     conditions = item.status.conditions if item.status else None
     return next((entry for entry in conditions or () if entry.type == type_), None)
 
 
-def is_true(item: _HasStatus, type_: str) -> bool:
+def is_true(item: _WithConditions, type_: str) -> bool:
     """Return True if the Kubernetes object's status condition, such as `Ready`, is "True"."""
     entry = condition(item, type_)
     return entry is not None and entry.status == "True"
+
+
+def not_ready(nodes: Iterable[Node]) -> set[str]:
+    return {name_of(node) for node in nodes if not is_true(node, "Ready")}
 
 
 # Pods
@@ -116,6 +102,11 @@ def status_of(pod: Pod) -> PodStatus:
 def node_of(pod: Pod) -> str:
     """Return the name of the pod's node, or "" if it is not scheduled yet."""
     return filled(pod.spec).nodeName or ""
+
+
+def active_pods(pods: Iterable[Pod], service: str) -> list[Pod]:
+    """Return those of the service's pods that are not terminating."""
+    return [pod for pod in pods if label(pod) == service and not is_terminating(pod)]
 
 
 def container_statuses(pod: Pod) -> list[ContainerStatus]:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from honeydue.clients.kubernetes.objects import is_terminating, label
+from honeydue.clients.kubernetes.objects import active_pods
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.url_checks import checks_of
 from honeydue.health import requests
@@ -63,7 +63,7 @@ def requests_of_users(readings: Readings) -> Iterator[Line]:
 def _failing_service(
     readings: Readings, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
-    pods = [pod for pod in readings.objects.pods if label(pod) == name and not is_terminating(pod)]
+    pods = active_pods(readings.objects.pods, name)
     own = traffic.served_by(pods, logged)
     if not (problem := requests.problem(name, own)):
         return
