@@ -8,7 +8,7 @@ from datetime import date, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json
 
 NOTICE: Final = timedelta(days=45)
@@ -27,7 +27,7 @@ def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Finding]:
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
             cause = f"its expiry date is {expiry.day}"
-            yield Finding(expiry.about, symptom, cause, expiry.fix, critical=False)
+            yield warning_about(expiry.about, symptom, cause, expiry.fix)
 
 
 class Reminder(NamedTuple):
@@ -40,7 +40,7 @@ class Reminder(NamedTuple):
 
 def due(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
     return [
-        Finding(about, symptom, cause, fix, critical=False)
+        warning_about(about, symptom, cause, fix)
         for day, about, symptom, cause, fix in reminders
         if day <= str(now.date())
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum, auto
+from functools import partial
 from typing import Final, NamedTuple
 
 ANYTHING: Final = "*"
@@ -66,6 +67,10 @@ class Finding:
     def title(self) -> str:
         many = f" ({len(self.pods)} pods)" if len(self.pods) > 1 else ""
         return f"{self.about}: {self.symptom}{many}"
+
+
+warning_about: Final = partial(Finding, critical=False)
+"""Creates a finding that puts neither users nor data at risk."""
 
 
 class Fact(NamedTuple):

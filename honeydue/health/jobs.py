@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from honeydue import suggest
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json, created, has_condition, last_edited, service_of
 
 LATE: Final = timedelta(minutes=10)
@@ -34,7 +34,7 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding 
     if ended and has_condition(ended[-1], "Failed"):
         cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
         retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
-        return Finding(name, "job failed", cause, retry, critical=False)
+        return warning_about(name, "job failed", cause, retry)
     return _missed_run(cron_job, [job for job in runs if job not in ended], now)
 
 
@@ -56,4 +56,4 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Findin
         stuck = active[0]["metadata"]["name"]
         cause += f", because {stuck} has not finished"
         fix = suggest.kubectl(f"delete job {stuck}")
-    return Finding(name, "job has stopped", cause, fix, critical=False)
+    return warning_about(name, "job has stopped", cause, fix)

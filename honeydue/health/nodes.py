@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from honeydue import suggest
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json, has_condition
 
 UPGRADED_AT: Final = "honeydue.com/upgraded-at"
@@ -53,15 +53,15 @@ def dead_nodes(
 
 def _full_disk(node: str) -> Finding:
     cause = "deleting unused images no longer frees enough space. Pods are evicted at 85 % full"
-    return Finding(
-        f"{node}'s disk", "nearly full", cause, suggest.ops(f"nodes replace {node}"), critical=False
+    return warning_about(
+        f"{node}'s disk", "nearly full", cause, suggest.ops(f"nodes replace {node}")
     )
 
 
 def _expiring_certificates(node: str) -> Finding:
     cause = "K3s renews them only when it restarts"
     fix = suggest.ops(f"nodes restart {node}")
-    return Finding(f"{node}'s K3s certificates", "expiring", cause, fix, critical=False)
+    return warning_about(f"{node}'s K3s certificates", "expiring", cause, fix)
 
 
 _NODE_EVENTS: Final = {
@@ -95,7 +95,7 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
             "dependencies too: docs/setup.md#update-the-dependencies"
         )
         fix = suggest.ops("nodes upgrade")
-        problems.append(Finding(", ".join(unpatched), symptom, cause, fix, critical=False))
+        problems.append(warning_about(", ".join(unpatched), symptom, cause, fix))
     return problems
 
 

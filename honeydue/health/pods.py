@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from honeydue import suggest
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json, service_of
 
 ENDED: Final = ("Succeeded", "Failed")
@@ -92,9 +92,7 @@ def resource_warnings(pods: Iterable[Json], now: datetime) -> list[Finding]:
             times = [last.get("finishedAt") for last in exits if last.get("reason") == "OOMKilled"]
         if any(time and now - datetime.fromisoformat(time) < timedelta(days=1) for time in times):
             fix = _how_to_make_room(name, limits)
-            problems[name] = Finding(
-                name, f"a pod {symptom} in the last day", cause, fix, critical=False
-            )
+            problems[name] = warning_about(name, f"a pod {symptom} in the last day", cause, fix)
     return list(problems.values())
 
 
@@ -109,14 +107,12 @@ def crash_warnings(pods: Iterable[Json], now: datetime) -> list[Finding]:
         fix = f"to see its last log lines: {suggest.ops(f'logs {name} --previous')}"
         if name == TRAEFIK and keeps_restarting(pod, now):
             cause = f"on {pod['spec']['nodeName']}, {describe_restarts(pod)}"
-            problems[name] = Finding(name, "keeps restarting", cause, fix, critical=False)
+            problems[name] = warning_about(name, "keeps restarting", cause, fix)
         owners = [owner["kind"] for owner in pod["metadata"].get("ownerReferences") or ()]
         exits = map(_last_exit, _containers(pod) if "ReplicaSet" in owners else ())
         for last in (last for last in exits if _is_a_recent_crash(last, now)):
             cause = f"it exited with code {last['exitCode']}. Exits of this pod: {exit_count(pod)}"
-            problems[name] = Finding(
-                name, "a pod crashed in the last day", cause, fix, critical=False
-            )
+            problems[name] = warning_about(name, "a pod crashed in the last day", cause, fix)
     return list(problems.values())
 
 

@@ -10,7 +10,7 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
 from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
 from honeydue.diagnostics.diagnosis import diagnose, is_one_off
-from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.health.pods import TRAEFIK, crash_warnings, is_unavailable, resource_warnings
 from honeydue.health.redis import REDIS_STANDBY
 from honeydue.local.durations import ago
@@ -25,7 +25,7 @@ def one_offs(readings: Readings) -> Iterator[Line]:
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "it may have been abandoned, and it prevents its node from being drained"
                 fix = suggest.kubectl(f"delete pod {name_of(pod)}")
-                yield Finding(name_of(pod), "still running", cause, fix, critical=False)
+                yield warning_about(name_of(pod), "still running", cause, fix)
 
 
 def check(readings: Readings) -> Iterator[Line]:

@@ -11,7 +11,7 @@ from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import encrypted_settings, secrecy
 from honeydue.config.models import services
 from honeydue.errors import OpsError
-from honeydue.health.findings import Fact, Finding, Kind
+from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.local.durations import ago
 from honeydue.ops.pulumi.backend import UpdateSummary
 from honeydue.ops.status.readings import Line, Readings, unreachable
@@ -26,9 +26,7 @@ def taints(readings: Readings) -> Iterator[Line]:
     try:
         refuse_a_taint(readings.state.resources)
     except OpsError as error:
-        yield Finding(
-            "Pulumi's state", "tainted", error.what, error.fix, critical=False, kind=Kind.STATE
-        )
+        yield warning_about("Pulumi's state", "tainted", error.what, error.fix, kind=Kind.STATE)
 
 
 def check(readings: Readings) -> Iterator[Line]:
@@ -54,7 +52,7 @@ def _unfinished_update(readings: Readings) -> Iterator[Finding]:
     has_failed = last and (last.kind, last.result) == ("update", "failed")
     if has_failed or readings.state.pending:
         cause = "the update failed or was interrupted, so it may be only partly applied"
-        yield Finding("a Pulumi update", "unfinished", cause, critical=False, kind=Kind.UNFINISHED)
+        yield warning_about("a Pulumi update", "unfinished", cause, kind=Kind.UNFINISHED)
     elif last and last.kind == "refresh":
         cause = "it recorded drift in the Pulumi state, and no update has reverted that drift yet"
         yield Finding("`pulumi refresh`", "not applied", cause, unknown=True, kind=Kind.DRIFT)
@@ -76,7 +74,7 @@ def stopped_site(readings: Readings) -> Iterator[Line]:
         start = suggest.pulumi(f"config set --path {path} {count}")
         fix = f"to start it: {start} && {suggest.ops('deploy --settings-only')}"
         cause = "its settings have `replicas: 0`, and without pods its users get error 503"
-        yield Finding(name, "stopped", cause, fix, critical=False, kind=Kind.STOPPED)
+        yield warning_about(name, "stopped", cause, fix, kind=Kind.STOPPED)
 
 
 def stack_file(readings: Readings) -> Iterator[Line]:
@@ -100,21 +98,15 @@ def stack_file(readings: Readings) -> Iterator[Line]:
         revision, _ = missed[0]
         cause += f", and revert revision {revision.number} by {revision.user}"
         fix = suggest.git_pull()
-    yield Finding(
-        stack.settings.file.name,
-        f"differs from {stacks.title(stack.name).lower()}",
-        cause,
-        fix,
-        critical=False,
+    yield warning_about(
+        stack.settings.file.name, f"differs from {stacks.title(stack.name).lower()}", cause, fix
     )
 
 
 def plaintext_secrets(readings: Readings) -> Iterator[Line]:
     for error in parsing.encryption_errors(readings.stack.settings.written()):
         problem = messages.explain(error, readings.stack.name)
-        yield Finding(
-            problem.setting, "do not commit", f"it {problem.cause}", problem.fix, critical=False
-        )
+        yield warning_about(problem.setting, "do not commit", f"it {problem.cause}", problem.fix)
 
 
 def missing_images(readings: Readings) -> Iterator[Line]:
@@ -126,4 +118,4 @@ def missing_images(readings: Readings) -> Iterator[Line]:
     for image in missing:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "this image is no longer in the registry, so new nodes cannot pull it"
-        yield Finding(name, "image is missing", cause, suggest.ops("rebuild"), critical=False)
+        yield warning_about(name, "image is missing", cause, suggest.ops("rebuild"))

@@ -12,7 +12,7 @@ from honeydue.clients.pulumi.state import Type
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError
 from honeydue.health.expiry import expiring, k3s_expiry
-from honeydue.health.findings import Finding, Kind
+from honeydue.health.findings import Finding, Kind, warning_about
 from honeydue.health.nodes import node_warnings
 from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import ago
@@ -59,15 +59,13 @@ def undeclared_rules(readings: Readings) -> Iterator[Line]:
         return
     if rules:
         cause = "; ".join(rules)
-        yield Finding("the firewall", "undeclared rule", cause, critical=False, kind=Kind.DRIFT)
+        yield warning_about("the firewall", "undeclared rule", cause, kind=Kind.DRIFT)
 
 
 def maintenance(readings: Readings) -> Iterator[Line]:
     plan = readings.maintenance
     if error := readings.forged:
-        yield Finding(
-            "ConfigMap node-maintenance", "invalid", error.what, error.fix, critical=False
-        )
+        yield warning_about("ConfigMap node-maintenance", "invalid", error.what, error.fix)
     if plan and not readings.is_in_maintenance:
         cause = f"it started {ago(plan.began)} and has not finished"
         fix = suggest.ops(f"nodes {plan.command}")
@@ -80,7 +78,7 @@ def cordoned_nodes(readings: Readings) -> Iterator[Line]:
         if node.cordoned and not node.problem and node.name not in in_maintenance:
             fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
             cause = "no new pods will be scheduled on it"
-            yield Finding(node.name, "cordoned", cause, fix, critical=False)
+            yield warning_about(node.name, "cordoned", cause, fix)
 
 
 def warnings_and_expiries(readings: Readings) -> list[Finding]:
@@ -112,4 +110,4 @@ def traefik(readings: Readings) -> Iterator[Line]:
                 "during each restart"
             )
             fix = suggest.ops("nodes upgrade")
-            yield Finding("Traefik", "old settings", cause, fix, critical=False)
+            yield warning_about("Traefik", "old settings", cause, fix)

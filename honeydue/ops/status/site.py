@@ -10,7 +10,7 @@ from honeydue.clients.kubernetes.objects import active_pods
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.url_checks import checks_of
 from honeydue.health import requests
-from honeydue.health.findings import Finding, Kind
+from honeydue.health.findings import Finding, Kind, warning_about
 from honeydue.ops.status.readings import Line, Readings, Traffic
 from honeydue.release.verification.evidence import describe_endpoints
 
@@ -21,13 +21,13 @@ def skipped_logins(readings: Readings) -> Iterator[Line]:
     for check in checks_of(readings.services):
         if check.logs_in:
             cause = "it needs a login, which is stored in Pulumi's state"
-            yield Finding(check.url, "not checked", cause, critical=False)
+            yield warning_about(check.url, "not checked", cause)
 
 
 def broken_urls(readings: Readings) -> Iterator[Finding]:
     for result in readings.url_results:
         if result.blocked:
-            yield Finding(result.url, "not checked", result.blocked, result.fix, critical=False)
+            yield warning_about(result.url, "not checked", result.blocked, result.fix)
         elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"
             fix = "open the URL from another network, such as on your phone"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from http.client import HTTPException  # noqa: TID251 - the image has no httpx
 from typing import Any, Final
 from urllib import request
@@ -11,7 +11,7 @@ from urllib.error import HTTPError
 
 from honeydue import suggest
 from honeydue.health import urls
-from honeydue.health.findings import Finding
+from honeydue.health.findings import Finding, warning_about
 
 TIMEOUT_SECONDS: Final = 10
 USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.
@@ -40,31 +40,20 @@ class _Redirects(request.HTTPRedirectHandler):
         return redirected if self._follows else None
 
 
-def check_url(
-    service: str,
-    url: str,
-    expected: Sequence[int],
-    password: bool,
-    *,
-    is_required: bool = False,
-    logs_in: bool = False,
-    mirrors: Mapping[str, str] | None = None,
-) -> Finding | None:
-    """Request a public URL through Cloudflare, as a user would. See `urls.UrlCheck`."""
-    login = os.environ.get("LOGIN_HEADER", "") if logs_in else ""
-    check = urls.UrlCheck(
-        service, url, expected, password, is_required, logs_in, login, mirrors=mirrors or {}
-    )
+def check_url(check: urls.UrlCheck) -> Finding | None:
+    """Request a public URL through Cloudflare, as a user would."""
+    if check.logs_in:  # The pod's config has no secret.
+        check = replace(check, header=os.environ.get("LOGIN_HEADER", ""))
     response = _request(check)
     if mirror := urls.on_the_other_host(check, response):
         response = _request(mirror)
     verdict = urls.judge(check, response)
     if verdict.error:
-        return Finding(url, "fails", verdict.error, suggest.ops("status"))
+        return Finding(check.url, "fails", verdict.error, suggest.ops("status"))
     if not verdict.unchecked:
         return None
     fix = verdict.fix or suggest.ops("status")
-    return Finding(url, "not checked", verdict.unchecked, fix, hides=url, critical=False)
+    return warning_about(check.url, "not checked", verdict.unchecked, fix, hides=check.url)
 
 
 def _request(check: urls.UrlCheck) -> urls.UrlResponse:

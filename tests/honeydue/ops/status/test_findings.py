@@ -229,7 +229,7 @@ def of_the_heartbeat(prod: FakeProduction) -> dict[str, str]:
             stack="prod",
             nodes=NODES,
             deployments=["api"],
-            urls=[{"service": "api", "url": url, "expected": [], "password": False}],
+            urls=[{"service_name": "api", "url": url}],
             redis=redis,
             has_redis_standby=True,
             expiries=list(expiries(prod.stack.history().config, {}, Shell())),

@@ -10,6 +10,7 @@ from werkzeug import Request
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Response
 
+from honeydue.health.urls import UrlCheck
 from honeydue.ops.moving import trial
 from honeydue.production.alerts import web
 from rehearsal.clouds.http import Listener
@@ -71,6 +72,6 @@ def test_the_heartbeat_judges_the_other_host(status: int) -> None:
 
     listener = Listener(site).start()
     url, mirrors = f"{listener.url}/version", {HOST: f"{listener.url}/main"}
-    problem = web.check_url("api", url, [], False, is_required=True, mirrors=mirrors)
+    problem = web.check_url(UrlCheck("api", url, is_required=True, mirrors=mirrors))
     listener.stop()
     assert bool(problem) == (status == 500)

@@ -24,6 +24,7 @@ from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.expiry import k3s_expiry
 from honeydue.health.findings import ANYTHING, Finding
 from honeydue.health.redis import read_redis_info, redis_problems, standby_problem
+from honeydue.health.urls import UrlCheck
 from honeydue.production.alerts import healthchecks, web
 from honeydue.production.alerts.expiries import expiries
 from honeydue.production.alerts.healthchecks import Alert
@@ -362,7 +363,7 @@ def test_redis(used: int, policy: str, rejections: int, symptoms: list[str]) -> 
 )
 def test_a_public_url(response: Response, urgent: bool | None) -> None:
     listener = Listener(response).start()
-    problem = web.check_url("api", listener.url, [401], False)
+    problem = web.check_url(UrlCheck("api", listener.url, [401]))
     listener.stop()
     assert (problem and problem.critical) == urgent
 
