@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address
+from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -149,51 +150,34 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
     It includes only this node's public addresses. If it included those of all nodes, replacing one
     address would make Pulumi replace every server.
     """
-    pki = args.pki
-    agent = node.role == "agent"
-    known: Mapping[str, pulumi.Input[object]] = {
-        "files": {"server-ca.crt": pki.server_ca} if agent else dict(pki.files),
-        "token": pki.agent_token if agent else pki.token,
-        "password": pki.password.apply(lambda password: node_password(password, node.name)),
-        "ipv4": address.ipv4,
-        "ipv6": address.ipv6,
-        "cluster_exists": args.cluster_exists,
-        "managers": args.managers,
-    }
-
-    def render(v: dict[str, object]) -> str:
-        return cloud_init.render(_boot(node, args, **v))  # type: ignore[arg-type]  # as in `known`
-
-    return pulumi.Output.secret(pulumi.Output.all(**known).apply(render))
-
-
-def _boot(
-    node: NodeSettings,
-    args: ServersArgs,
-    *,
-    files: Mapping[str, str],
-    token: str,
-    password: str,
-    ipv4: str,
-    ipv6: str,
-    cluster_exists: bool,
-    managers: Mapping[str, IPv4Address],
-) -> cloud_init.NodeBoot:
-    cluster = args.cluster
+    cluster, pki, agent = args.cluster, args.pki, node.role == "agent"
     private = {other.name: cluster.private_ip(other) for other in cluster.managers}
-    return cloud_init.NodeBoot(
-        name=node.name,
-        k3s=args.k3s,
-        agent=node.role == "agent",
-        bootstrap=node == cluster.bootstrap_node and not cluster_exists,
-        private_ip=cluster.private_ip(node),
-        public_ipv4=ipv4,
-        peers=tuple(ip for name, ip in managers.items() if name != node.name),
-        # The operator reaches a node by its public addresses, other managers by a private one.
-        tls_sans=(*private, ipv4, ipv6, *(str(ip) for ip in private.values())),
-        tls_files=files,
-        token=token,
-        node_password=password,
-        registry=args.registry,
-        ssh_public_key=args.ssh_public_key,
+    inputs = pulumi.Output.all(
+        files={"server-ca.crt": pki.server_ca} if agent else dict(pki.files),
+        token=pki.agent_token if agent else pki.token,
+        password=pki.password,
+        ipv4=address.ipv4,
+        ipv6=address.ipv6,
+        cluster_exists=args.cluster_exists,
+        managers=args.managers,
     )
+
+    def boot(known: dict[str, Any]) -> cloud_init.NodeBoot:
+        return cloud_init.NodeBoot(
+            name=node.name,
+            k3s=args.k3s,
+            agent=agent,
+            bootstrap=node == cluster.bootstrap_node and not known["cluster_exists"],
+            private_ip=cluster.private_ip(node),
+            public_ipv4=known["ipv4"],
+            peers=tuple(ip for name, ip in known["managers"].items() if name != node.name),
+            # The operator reaches a node by its public addresses, other managers by a private one.
+            tls_sans=(*private, known["ipv4"], known["ipv6"], *map(str, private.values())),
+            tls_files=known["files"],
+            token=known["token"],
+            node_password=node_password(known["password"], node.name),
+            registry=args.registry,
+            ssh_public_key=args.ssh_public_key,
+        )
+
+    return pulumi.Output.secret(inputs.apply(lambda known: cloud_init.render(boot(known))))

@@ -76,7 +76,7 @@ def render(node: NodeBoot) -> str:
         # Hetzner's default adds `hotplug`, whose rule also matches one pod interface in 64, and
         # then runs DHCP on the public interface. node.sh configures a late private interface.
         "updates": {"network": {"when": ["boot-new-instance"]}},
-        "write_files": [_entry(file) for file in files(node)],
+        "write_files": files(node),
     }
     text = "#cloud-config\n" + _yaml(document)
     size = len(text.encode())
@@ -88,61 +88,36 @@ def render(node: NodeBoot) -> str:
     return text
 
 
-# --- files -----------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, kw_only=True)
-class File:
-    """An entry of cloud-init's `write_files`."""
-
-    path: str
-    content: str
-    mode: str = "0644"
-    exact: bool = False
-    """If True, the content is sent as base64 to preserve every byte.
-
-    The CA certificate needs this, because K3s's join token contains a hash of that file.
-    """
-
-
-def files(node: NodeBoot) -> list[File]:
-    """Return the files that cloud-init writes. All are owned by root."""
-    first = [
-        File(path=SCRIPT, content=_script(), mode="0755"),
-        File(path="/etc/honeydue/node.env", content=node_env(node)),
-    ]
+def files(node: NodeBoot) -> list[dict[str, str]]:
+    """Return the entries of cloud-init's `write_files`. All are owned by root."""
+    first = [_file(SCRIPT, _script(), "0755"), _file("/etc/honeydue/node.env", node_env(node))]
     if not node.agent:
-        first += [
-            File(path="/etc/rancher/k3s/admission.yaml", content=_yaml(ADMISSION), mode="0600"),
-            File(
-                path="/etc/rancher/k3s/audit-policy.yaml", content=_yaml(AUDIT_POLICY), mode="0600"
-            ),
-        ]
+        first.append(_file("/etc/rancher/k3s/admission.yaml", _yaml(ADMISSION), "0600"))
+        first.append(_file("/etc/rancher/k3s/audit-policy.yaml", _yaml(AUDIT_POLICY), "0600"))
     return [
         *first,
-        File(
-            path="/etc/rancher/k3s/config.yaml",
-            content=_yaml(k3s_config(node)),
-            mode="0600",
-        ),
-        File(
-            path="/etc/rancher/k3s/registries.yaml",
-            content=_yaml(registries(node.registry)),
-            mode="0600",
-        ),
+        _file("/etc/rancher/k3s/config.yaml", _yaml(k3s_config(node)), "0600"),
+        _file("/etc/rancher/k3s/registries.yaml", _yaml(registries(node.registry)), "0600"),
         # K3s stores a hash of this password, and rejects a replacement node with a different one.
-        File(path="/etc/rancher/node/password", content=node.node_password, mode="0600"),
-        *(
-            File(path=f"{TLS}/{path}", content=pem, mode="0600", exact=True)
-            for path, pem in sorted(node.tls_files.items())
-        ),
-        File(path=RESOLV_CONF, content=RESOLVERS),
-        File(path=SYSCTL_CONF, content=SYSCTLS),
-        File(path="/etc/ssh/sshd_config.d/10-honeydue.conf", content=SSHD),
-        File(path="/etc/apt/apt.conf.d/52-honeydue", content=UPGRADES),
-        File(path="/etc/systemd/system/k3s.service", content=k3s_unit(agent=node.agent)),
-        File(path="/var/lib/cloud/scripts/per-boot/honeydue", content=PER_BOOT, mode="0755"),
+        _file("/etc/rancher/node/password", node.node_password, "0600"),
+        *(_tls_file(path, pem) for path, pem in sorted(node.tls_files.items())),
+        _file(RESOLV_CONF, RESOLVERS),
+        _file(SYSCTL_CONF, SYSCTLS),
+        _file("/etc/ssh/sshd_config.d/10-honeydue.conf", SSHD),
+        _file("/etc/apt/apt.conf.d/52-honeydue", UPGRADES),
+        _file("/etc/systemd/system/k3s.service", k3s_unit(agent=node.agent)),
+        _file("/var/lib/cloud/scripts/per-boot/honeydue", PER_BOOT, "0755"),
     ]
+
+
+def _file(path: str, content: str, mode: str = "0644") -> dict[str, str]:
+    return {"path": path, "permissions": mode, "content": content}
+
+
+def _tls_file(path: str, pem: str) -> dict[str, str]:
+    """Use base64 to preserve every byte, because K3s's join token has a hash of the CA's file."""
+    encoded = base64.b64encode(pem.encode()).decode()
+    return {"path": f"{TLS}/{path}", "permissions": "0600", "encoding": "b64", "content": encoded}
 
 
 def node_env(node: NodeBoot) -> str:
@@ -418,17 +393,6 @@ def _script() -> str:
     """Return node.sh without comments, which would use a sixth of the user_data size limit."""
     text = Path(__file__).with_name("node.sh").read_text(encoding="utf-8")
     return re.sub(r"^ *#(?!!).*\n", "", text, flags=re.MULTILINE)
-
-
-def _entry(file: File) -> dict[str, str]:
-    entry = {"path": file.path, "permissions": file.mode}
-    if file.exact:
-        encoded = base64.b64encode(file.content.encode()).decode()
-        return entry | {"encoding": "b64", "content": encoded}
-    return entry | {"content": file.content}
-
-
-# --- YAML ------------------------------------------------------------------------------------
 
 
 class _Dumper(go_yaml.Dumper):
