@@ -14,7 +14,7 @@ from honeydue.clients.kubernetes.client import NAMESPACE
 from honeydue.config.hashing import content_hash
 from honeydue.config.models.services import Route
 from honeydue.config.timeouts import EDGE_SECONDS, TRAEFIK_SECONDS
-from honeydue.production.application.annotations import After
+from honeydue.production.application.annotations import SKIP_AWAIT, After
 from honeydue.production.application.args import ApplicationArgs
 from honeydue.production.application.traefik_middlewares import ANNOTATION, chains
 from honeydue.production.kubernetes.manifests import encoded, metadata
@@ -115,7 +115,7 @@ def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
         # Pulumi would wait for a load balancer address. Traefik never publishes one, because it
         # uses hostNetwork and DNS points directly to the nodes.
-        "pulumi.com/skipAwait": "true",
+        **SKIP_AWAIT,
     }
 
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, cast
 
 import pulumi
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
+from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.clients.kubernetes.client import NAME
 
@@ -50,6 +51,27 @@ def metadata(
     name: pulumi.Input[str], namespace: pulumi.Input[str], workload: str
 ) -> ObjectMetaArgsDict:
     return {"name": name, "namespace": namespace, "labels": labels(workload)}
+
+
+def grant(
+    name: str,
+    meta: ObjectMetaArgsDict,
+    rules: list[rbac.PolicyRuleArgsDict],
+    *,
+    to: pulumi.Input[str],
+    opts: pulumi.ResourceOptions,
+) -> list[pulumi.Resource]:
+    """Declare a Role, and bind it to the ServiceAccount of the same name in the namespace `to`."""
+    account = cast("str", meta["name"])
+    role = rbac.Role(name, metadata=meta, rules=rules, opts=opts)
+    binding = rbac.RoleBinding(
+        name,
+        metadata=meta,
+        role_ref={"api_group": "rbac.authorization.k8s.io", "kind": "Role", "name": account},
+        subjects=[{"kind": "ServiceAccount", "name": account, "namespace": to}],
+        opts=opts,
+    )
+    return [role, binding]
 
 
 def name_of(resource: core.ConfigMap | core.Secret) -> pulumi.Output[str]:

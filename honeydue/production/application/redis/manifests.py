@@ -71,18 +71,10 @@ def redis_service() -> core.ServiceSpecArgsDict:
     }
 
 
-def peers_service() -> core.ServiceSpecArgsDict:
-    """Return the spec of the Service that Redis pods use to discover each other.
-
-    During a rollout, the new pod uses it to find the old pod and copy its data. The Service also
-    lists pods that are not ready.
-    """
-    return {**redis_service(), "publish_not_ready_addresses": True}
-
-
-def copies_service() -> core.ServiceSpecArgsDict:
-    """Return the spec of the Service that also lists the standby's pods."""
-    return {**peers_service(), "selector": _COPY}
+def discovery_services() -> dict[str, core.ServiceSpecArgsDict]:
+    """Return the Services by which a new pod finds the old one, or the standby, to copy it."""
+    peers: core.ServiceSpecArgsDict = {**redis_service(), "publish_not_ready_addresses": True}
+    return {services.REDIS_PEERS: peers, services.REDIS_COPIES: {**peers, "selector": _COPY}}
 
 
 def _placement(*, is_standby: bool) -> core.PodSpecArgsDict:

@@ -12,13 +12,12 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.config.hashing import content_hash
-from honeydue.config.models.services import REDIS_COPIES, REDIS_PEERS, REDIS_STANDBY
+from honeydue.config.models.services import REDIS_STANDBY
 from honeydue.production.application.annotations import SKIP_AWAIT, After, workload_annotations
 from honeydue.production.application.args import ApplicationArgs
 from honeydue.production.application.redis.manifests import (
     REDIS,
-    copies_service,
-    peers_service,
+    discovery_services,
     redis_deployment,
     redis_files,
     redis_service,
@@ -85,7 +84,7 @@ class Redis(pulumi.ComponentResource):
                 spec=service,
                 opts=child,
             )
-            for title, service in ((REDIS_PEERS, peers_service()), (REDIS_COPIES, copies_service()))
+            for title, service in discovery_services().items()
         ]
         meta = metadata(REDIS.name, namespace.namespace, REDIS.name)
         spec = redis_deployment(settings.redis, config=name_of(config), secret=name_of(secret))
