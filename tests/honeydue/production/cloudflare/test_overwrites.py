@@ -30,16 +30,14 @@ def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_ren
         address, id_ = pulumi.Output.from_input("203.0.113.1"), pulumi.Output.from_input(1)
         node = NodeAddress(name="honeydue-1", ipv4=address, ipv6=address, ipv4_id=id_, ipv6_id=id_)
         args = DnsArgs(
-            zone_id="zone",
+            settings=sample.settings(),
             is_offline=action == "rollback",
-            hosts={"api.myhoneydue.com": "api.myhoneydue.com"},
+            parked={},
             addresses=[node],
             servers={},
             down=(),
-            stack="prod",
-            after=[],
         )
-        Dns("edge", args)
+        Dns("edge", args, pulumi.ResourceOptions(), after=[])
 
     records = recording.record(program).all("DnsRecord")
-    assert [record.ignore_changes for record in records] == [ignored]
+    assert {record.ignore_changes for record in records} == {ignored}
