@@ -26,7 +26,7 @@ def check(readings: Readings) -> Iterator[Line]:
     if not settings.get("honeydue:move"):
         return
     try:
-        records = settings.cloudflare(optional=True).records()
+        records = readings.records()
     except OpsError:  # The check of the DNS records reports this.
         return
     has_users = cluster_with_the_users(services.hosts(settings.services.values()), records) == "new"
@@ -78,12 +78,7 @@ def _misplaced_workers(readings: Readings, *, has_users: bool) -> Iterator[Findi
 
 
 def clean_up(readings: Readings) -> Iterator[Line]:
-    settings = readings.stack.settings
+    stack, shell = readings.stack, suggest.Shell.current()
     with suppress(OpsError):  # The check of the records reports that.
-        found = reminders.of_the_zone(
-            settings.written(),
-            suggest.Shell.current(),
-            readings.stack.name,
-            lambda: settings.cloudflare(optional=True).records(),
-        )
+        found = reminders.of_the_zone(stack.settings.written(), shell, stack.name, readings.records)
         yield from due(found, datetime.now(UTC))

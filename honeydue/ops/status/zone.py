@@ -52,9 +52,8 @@ def dns_records(readings: Readings) -> Iterator[Line]:
     planned = _records_of_ready_nodes(readings)
     if not planned or unfinished_rebuild(readings.history):  # It will adopt and rename them.
         return
-    zone = readings.stack.settings.cloudflare(optional=True)
     try:
-        records = zone.records()
+        records = readings.records()
     except OpsError as error:
         yield unreachable("Cloudflare's API", error, critical=False)
         return
