@@ -56,12 +56,16 @@ class Recording:
     """The workloads or nodes whose pods it follows."""
     reason: str
     warn: Report
+    waits: bool = True
+    """If False, the block begins at once, and must call `wait` before it deletes a pod."""
     file: Path | None = None
     _sections: list[Collection[str]] = field(default_factory=list)
 
     def __enter__(self) -> Self:
         self._began = time.monotonic()
         self._reading = threads.start(self._read_pods)
+        if self.waits:
+            self.wait()
         return self
 
     def wait(self, seconds: float = 2) -> None:

@@ -130,8 +130,7 @@ class NodeRemoval:
             pulumi.log.info(f"removing {name}: {line}", ephemeral=True)
 
         reason = "Saved by the removal of a node."
-        with Recording(cluster, pulumi.get_stack(), [name], reason, pulumi.log.warn) as logs:
-            logs.wait()
+        with Recording(cluster, pulumi.get_stack(), [name], reason, pulumi.log.warn):
             remove_node(cluster, self._hetzner, name, say)
         if server := self._hetzner.server(name):
             self._hetzner.protect(server, on=False)
