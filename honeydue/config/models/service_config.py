@@ -48,74 +48,64 @@ class Traits:
 
 
 _OF_EVERY_POD: Final = Traits(pre_deploy=True, cron=True, hashed=True)
+_OF_SERVING_PODS: Final = Traits(pre_deploy=False, cron=False, hashed=True)
+_OF_A_DEPLOYMENT: Final = Traits(pre_deploy=False, cron=False, hashed=False)
+_OF_A_WORKLOAD: Final = Traits(pre_deploy=False, cron=True, hashed=False)
+_UNHASHED: Final = Traits(pre_deploy=True, cron=True, hashed=False)
 
 
 class ServiceConfig(Section):
     """One service, as written in the stack file."""
 
-    build: Annotated[Build | None, Traits(pre_deploy=True, cron=True, hashed=False)] = None
+    build: Annotated[Build | None, _UNHASHED] = None
     """Builds the image from a Dockerfile. `{}` builds the one in the repository root. Set exactly
     one of `build` and `image`."""
-    image: Annotated[ImageReference | None, Traits(pre_deploy=True, cron=True, hashed=False)] = None
+    image: Annotated[ImageReference | None, _UNHASHED] = None
     """Existing image to run, pinned by digest: `name:tag@sha256:digest`."""
     entrypoint: Annotated[Words, _OF_EVERY_POD] = ()
     """Replaces the image's ENTRYPOINT and discards its CMD, as in Compose. Default: from the
     image."""
     command: Annotated[Words, _OF_EVERY_POD] = ()
     """Replaces the image's CMD, as in Compose. Default: from the image."""
-    pre_deploy: Annotated[PreDeploy | None, Traits(pre_deploy=False, cron=True, hashed=False)] = (
-        None
-    )
+    pre_deploy: Annotated[PreDeploy | None, _OF_A_WORKLOAD] = None
     """Job that must succeed before the rollout, such as a database migration. A list is shorthand
     for `{ command: [...] }`."""
-    schedule: Annotated[Schedule | None, Traits(pre_deploy=False, cron=True, hashed=False)] = None
+    schedule: Annotated[Schedule | None, _OF_A_WORKLOAD] = None
     """Cron expression, in UTC. The service runs as a CronJob, one run at a time."""
-    suspend: Annotated[Boolean, Traits(pre_deploy=False, cron=True, hashed=False)] = False
+    suspend: Annotated[Boolean, _OF_A_WORKLOAD] = False
     """Pauses the `schedule`. A run in progress finishes, and missed runs are skipped."""
-    replicas: Annotated[Integer, Traits(pre_deploy=False, cron=False, hashed=False)] = Field(
-        default=1, ge=0
-    )
+    replicas: Annotated[Integer, _OF_A_DEPLOYMENT] = Field(default=1, ge=0)
     """Number of pods."""
-    singleton: Annotated[Boolean, Traits(pre_deploy=False, cron=False, hashed=False)] = False
+    singleton: Annotated[Boolean, _OF_A_DEPLOYMENT] = False
     """Stops the old pod before the new one starts during a rollout. It allows only one replica."""
-    primary: Annotated[Boolean, Traits(pre_deploy=False, cron=False, hashed=True)] = False
+    primary: Annotated[Boolean, _OF_SERVING_PODS] = False
     """Marks the one service that rolls out first, and has a higher pod priority. A service that
     has no `hosts` and does not call it usually waits only for its canary and its first new pod."""
-    port: Annotated[Integer | None, Traits(pre_deploy=False, cron=False, hashed=True)] = Field(
-        default=None, ge=1, le=65535
-    )
+    port: Annotated[Integer | None, _OF_SERVING_PODS] = Field(default=None, ge=1, le=65535)
     """HTTP port that the container listens on. It is also passed as the variable `PORT`."""
     expose: Annotated[Ports, Traits(pre_deploy=True, cron=False, hashed=False)] = ()
     """Additional ports for the services that call this one. They are not routed from any host."""
-    healthcheck: Annotated[
-        str | tuple[str, ...], Traits(pre_deploy=False, cron=False, hashed=True)
-    ] = "/"
+    healthcheck: Annotated[str | tuple[str, ...], _OF_SERVING_PODS] = "/"
     """With a `port`: the HTTP path to probe, using the first host as `Host` and
     `X-Forwarded-Proto: https`. Without a `port`: an optional command, as a list, that must exit
     with 0 within 15 seconds. Compose's `CMD` and `CMD-SHELL` prefixes are accepted. After the
     command fails three times, 30 seconds apart, the container is restarted."""
-    smoke_test: Annotated[
-        tuple[RequiredRequest, ...], Traits(pre_deploy=False, cron=True, hashed=False)
-    ] = ()
+    smoke_test: Annotated[tuple[RequiredRequest, ...], _OF_A_WORKLOAD] = ()
     """Paths that must return 2xx to a GET, or redirect to the same path on another of the `hosts`.
     Choose one that uses the database. `{ path: /api/tasks/, login: true }` sends
     `honeydue:smokeTestHeader`. A deploy requests them on the canary and after the rollout, and so
     do `ops status` and the heartbeat, which keeps a serverless database awake. With `[]`,
     `ops init` does not ask."""
-    hosts: Annotated[
-        tuple[HostAndPath, ...], Traits(pre_deploy=False, cron=False, hashed=False)
-    ] = ()
+    hosts: Annotated[tuple[HostAndPath, ...], _OF_A_DEPLOYMENT] = ()
     """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
     itself. A path prefix may follow, as in `"@/ingest"`."""
-    middlewares: Annotated[
-        tuple[Middleware, ...], Traits(pre_deploy=True, cron=True, hashed=False)
-    ] = ()
+    middlewares: Annotated[tuple[Middleware, ...], _UNHASHED] = ()
     """Traefik middlewares that requests pass through, in order. Each entry has one of `headers`,
     `rateLimit`, `ipAllowList` and `basicAuth`, such as `{ rateLimit: { average: 5 } }`."""
-    calls: Annotated[tuple[ServiceName, ...], Traits(pre_deploy=True, cron=True, hashed=False)] = ()
+    calls: Annotated[tuple[ServiceName, ...], _UNHASHED] = ()
     """Services that this one may connect to, at `http://NAME`. Listing `redis` deploys Redis and
     provides the secrets `REDIS_URL` and `REDIS_PASSWORD`."""
-    egress: Annotated[Ports, Traits(pre_deploy=True, cron=True, hashed=False)] = ()
+    egress: Annotated[Ports, _UNHASHED] = ()
     """TCP ports that the service may connect to outside the cluster, in addition to 443 and the
     `DB_PORT` of a service that gets `DB_HOST`."""
     reads_pods: Annotated[Boolean, _OF_EVERY_POD] = False
