@@ -13,6 +13,7 @@ from ipaddress import IPv6Address
 import pulumi
 import pulumi_hcloud as hcloud
 
+from honeydue.config.models.cluster import NodeSettings
 from honeydue.config.models.settings import Settings
 
 
@@ -36,12 +37,12 @@ class Addresses(pulumi.ComponentResource):
     def __init__(self, name: str, settings: Settings, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:hetzner:Addresses", name, None, opts)
 
-        def primary(node: str, family: str, location: str) -> hcloud.PrimaryIp:
+        def primary(node: NodeSettings, family: str) -> hcloud.PrimaryIp:
             return hcloud.PrimaryIp(
-                f"{node}-{family}",
-                name=f"{node}-{family}",
+                f"{node.name}-{family}",
+                name=f"{node.name}-{family}",
                 type=family,
-                location=location,
+                location=settings.cluster.location_of(node),
                 auto_delete=False,  # Keep the address when its server is deleted.
                 delete_protection=settings.protect,
                 labels=settings.labels,
@@ -53,21 +54,17 @@ class Addresses(pulumi.ComponentResource):
                 ),
             )
 
-        addresses = []
-        for node in settings.cluster.nodes:
-            location = settings.cluster.location_of(node)
-            v4 = primary(node.name, "ipv4", location)
-            v6 = primary(node.name, "ipv6", location)
-            addresses.append(
-                NodeAddress(
-                    name=node.name,
-                    ipv4=v4.ip_address,
-                    ipv6=v6.ip_address.apply(host_address),
-                    ipv4_id=v4.id.apply(int),
-                    ipv6_id=v6.id.apply(int),
-                )
+        def of_node(node: NodeSettings) -> NodeAddress:
+            v4, v6 = primary(node, "ipv4"), primary(node, "ipv6")
+            return NodeAddress(
+                name=node.name,
+                ipv4=v4.ip_address,
+                ipv6=v6.ip_address.apply(host_address),
+                ipv4_id=v4.id.apply(int),
+                ipv6_id=v6.id.apply(int),
             )
-        self.nodes = tuple(addresses)
+
+        self.nodes = tuple(map(of_node, settings.cluster.nodes))
         self.register_outputs(
             {"nodes": {n.name: {"ipv4": n.ipv4, "ipv6": n.ipv6} for n in self.nodes}}
         )

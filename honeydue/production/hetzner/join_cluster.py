@@ -21,7 +21,7 @@ from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.internals import peek
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.config.versions import NODE_IMAGE
-from honeydue.errors import NodeError, OpsError, UnreachableError
+from honeydue.errors import NEXT_LINE, NodeError, OpsError, UnreachableError
 from honeydue.local.waiting import Report, no_report, wait_until
 from honeydue.production.hetzner.check_plan import Project
 from honeydue.production.hetzner.server_plan import ServerPlan
@@ -148,9 +148,9 @@ def refuse_undrained_deletion(
             protect = suggest.pulumi("config set honeydue:protect true")
             raise NodeError(
                 f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
-                "has left the cluster, because honeydue:protect is false\n"
-                f"  fix: add it back to the list, then: {protect}; {suggest.pulumi('up')}. "
-                "That enables draining before deletion, so you can then remove it again"
+                "has left the cluster, because honeydue:protect is false",
+                f"add it back to the list, then: {protect}; {suggest.pulumi('up')}. "
+                "That enables draining before deletion, so you can then remove it again",
             )
 
 
@@ -228,10 +228,8 @@ def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
             try:
                 hetzner.power(server, "poweroff")
             except OpsError as error:
-                rebuild = suggest.ops("rebuild")
-                fix = (
-                    f"retry: {rebuild}\n       If it fails again, first delete {name} at {CONSOLE}"
-                )
+                fix = f"retry: {suggest.ops('rebuild')}{NEXT_LINE}"
+                fix += f"If it fails again, first delete {name} at {CONSOLE}"
                 what = f"{name} must be powered off to keep it out of the new cluster: {error.what}"
                 raise NodeError(what, fix) from None
             report(f"{name} is powered off.")

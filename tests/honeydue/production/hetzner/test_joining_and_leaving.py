@@ -129,11 +129,7 @@ def check(
         is_frozen=isinstance(operation, Rollback),
     )
     with mock.patch.object(pulumi, "get_stack", return_value="prod"):
-        asyncio.run(
-            check_plan.check(
-                project(), settings.cluster, plan, k3s=settings.k3s, pki=pki, hetzner=client()
-            )
-        )
+        asyncio.run(check_plan.check(project(), settings, plan, pki, client()))
 
 
 @pytest.mark.usefixtures("hetzner")

@@ -36,7 +36,7 @@ def test_refused_chart_value_fails_with_the_chart_jobs_message(cluster: FakeClus
         cluster.pods.append(pod(name, "honeydue-1", **{"job-name": "helm-install-traefik"}))
         cluster.pods[-1]["metadata"]["creationTimestamp"] = f"2026-12-22T10:00:0{second}Z"
         cluster.others[f"{name}/log"] = logs[name]
-    with pytest.raises(pulumi.RunError, match=f"Helm job failed: {WORDS}\n  fix: correct"):
+    with pytest.raises(pulumi.RunError, match=f"Helm job failed: {WORDS}\n  fix: undo your last"):
         chart_job.wait_for_values(cluster, "new", 180, waiting.no_report)
 
 
