@@ -1,7 +1,5 @@
 """Helpers for requests to hosts that may be behind Cloudflare."""
 
-from __future__ import annotations
-
 import ssl
 from functools import cache
 from typing import Final

@@ -3,8 +3,6 @@
 A resolver that was queried before a record existed caches the miss for 30 minutes.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dns import resolver

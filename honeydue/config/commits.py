@@ -1,7 +1,5 @@
 """Compares Git commits, which the operator may abbreviate to any length from seven digits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Hashes for Kubernetes object names that must change with the content (docs/decisions.md)."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """IP ranges. Each cluster has its own network, so all clusters can use the same private ones."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 from typing import Final
 

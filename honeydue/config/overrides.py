@@ -3,8 +3,6 @@
 They are meant for the rehearsal, a local simulation of production, and are rejected elsewhere.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -3,8 +3,6 @@
 Any other message is shown as Kubernetes reported it.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Keeps the logs of replaced pods in files that only this user can read, with secrets masked."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import deque

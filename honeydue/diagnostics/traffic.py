@@ -1,7 +1,5 @@
 """Reads user requests from Traefik's access log on each node."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 docs/decisions.md explains why. tests/honeydue/health/test_comparison.py simulates the thresholds.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Sequence

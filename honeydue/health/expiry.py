@@ -1,7 +1,5 @@
 """Warnings about what will expire soon, such as a certificate or a K3s version's support."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import date, datetime, timedelta

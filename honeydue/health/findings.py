@@ -1,7 +1,5 @@
 """The result of a health rule, for deploys, `ops status` and the alerts."""
 
-from __future__ import annotations
-
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum, auto
 from functools import partial

@@ -1,7 +1,5 @@
 """Whether a scheduled job has failed, or missed a run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import Final

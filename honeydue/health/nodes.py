@@ -1,7 +1,5 @@
 """Which nodes are dead, and warnings about a node's disk, certificates and patches."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum

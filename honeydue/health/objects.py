@@ -1,7 +1,5 @@
 """Reads the fields that all Kubernetes objects share, from their JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any

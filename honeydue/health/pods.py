@@ -1,7 +1,5 @@
 """Whether a pod has failed or keeps restarting, and whether a service has a ready pod."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from datetime import datetime, timedelta

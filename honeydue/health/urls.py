@@ -1,7 +1,5 @@
 """Whether a public URL's response is healthy."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Collection, Container, Mapping

@@ -1,7 +1,5 @@
 """Formats durations for display."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 

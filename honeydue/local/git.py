@@ -1,7 +1,5 @@
 """Queries a git checkout."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Stores logs and copies of the stack's settings on this machine, outside the repository."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

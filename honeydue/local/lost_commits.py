@@ -6,8 +6,6 @@ line is edited again, and trying all would be slow, so the most similar commits 
 The functions raise CalledProcessError if git cannot compare the commits.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from heapq import nlargest

@@ -1,7 +1,5 @@
 """Hides secrets in the output of pods and builds."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Overlaps independent requests, and lets a caller stop waiting for work that hangs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from threading import Thread

@@ -1,7 +1,5 @@
 """Polls for conditions, and shows the operator what a command is waiting for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar

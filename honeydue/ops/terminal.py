@@ -1,7 +1,5 @@
 """Terminal output and input: tables, colors, spinners and prompts. Rich markup is disabled."""
 
-from __future__ import annotations
-
 import getpass
 import io
 import os

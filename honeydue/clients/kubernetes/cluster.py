@@ -1,7 +1,5 @@
 """Reads the health of nodes from the API servers, and removes nodes from Kubernetes and etcd."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Moves the pods off a node without failing a request, and checks that its own have returned."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

@@ -3,8 +3,6 @@
 Each manager (control plane node) runs one API server.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Inspects, waits for and deletes Kubernetes Jobs."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

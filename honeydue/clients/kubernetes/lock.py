@@ -1,7 +1,5 @@
 """Reads the lock that a running `ops` command holds. The lock is a ConfigMap in the cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """Reads a pod's last log lines and masks secrets, since a panic can print the database URL."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Final

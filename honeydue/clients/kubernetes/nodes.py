@@ -1,7 +1,5 @@
 """A node's health, and whether etcd can do without it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Accessors for Kubernetes objects, in which nearly every field is optional."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Protocol, TypeVar

@@ -1,7 +1,5 @@
 """Validators for keys and certificates. Each returns the text, or raises ValueError."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The limits that Linux and the vendors put on the settings (docs/reference/limits.md)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ to that for every `Error` that `in_values` or `in_settings` yields:
 - A rebuild from the stack file only warns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Final

@@ -1,7 +1,5 @@
 """Recognizes a secret in a plaintext setting, for validation, `ops init` and the output."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

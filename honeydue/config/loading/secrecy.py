@@ -1,7 +1,5 @@
 """Decides whether a setting's value may be printed (invariant 42 in tests/invariants.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """What the operator has typed is what arrives: finds the texts that YAML or Pulumi has changed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

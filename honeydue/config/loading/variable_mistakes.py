@@ -1,7 +1,5 @@
 """The rules of mistakes.py about secrets in plaintext, and references that stay literal."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterator

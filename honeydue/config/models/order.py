@@ -3,8 +3,6 @@
 It depends only on `honeydue:services`, so a cluster rebuild uses the same order as a normal deploy.
 """
 
-from __future__ import annotations
-
 from graphlib import TopologicalSorter
 
 from honeydue.config.models import services

@@ -1,7 +1,5 @@
 """Finds the PostgreSQL databases besides the main one, by their URLs in the secrets."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import parse_qsl, unquote, urlsplit

@@ -1,7 +1,5 @@
 """The `honeydue:redis` settings: the memory limit and the eviction policy."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from honeydue.config.models.base import Section, text

@@ -1,7 +1,5 @@
 """The model of a service in `honeydue:services`. docs/services.md has examples."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, Literal

@@ -1,7 +1,5 @@
 """The types and the nested sections of a service's fields."""
 
-from __future__ import annotations
-
 import posixpath
 from typing import Annotated, Any, Final, Literal, Self
 

@@ -4,8 +4,6 @@ Traefik drops a route whose middleware it cannot load, and says so only in its l
 accept only what it can load. The names are those of doc.traefik.io, for version 3.7.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Reads the log of one container, resuming where the previous read stopped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Runs kubectl with the stack's client certificate."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """`ops rebuild`: disaster recovery. It reuses the surviving resources."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

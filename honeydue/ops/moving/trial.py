@@ -4,8 +4,6 @@ The requests go through Cloudflare to names such as `standby-api.example.com`. T
 serve those names, but only for requests with a random mark.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import suppress

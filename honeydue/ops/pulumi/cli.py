@@ -1,7 +1,5 @@
 """Runs the Pulumi CLI for one stack, and converts its failures to `OpsError`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Reads and writes Pulumi.<stack>.yaml as plain data. An edit keeps the operator's comments."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import os

@@ -1,7 +1,5 @@
 """Edits a YAML text. Whatever does not change keeps its comments and its spelling."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

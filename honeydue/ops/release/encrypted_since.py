@@ -1,7 +1,5 @@
 """Keeps a rollback from writing a value in plaintext that the operator has since encrypted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from honeydue.config import changes, release_settings

@@ -1,7 +1,5 @@
 """Writes what an update has deployed to the stack file, so that `pulumi up` keeps it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from honeydue import suggest

@@ -1,7 +1,5 @@
 """Writes the uv project that pins this package, and refreshes its copy of the pages."""
 
-from __future__ import annotations
-
 import csv
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Decides whether an imported value may be committed in plaintext. A doubtful one is a secret."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the values in a stack file that the application's pods and builds get."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Checks for Kubernetes objects that differ from Pulumi's state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks during and after a move from the old cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Checks of the deployed release, Pulumi's state and the stack file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Reports on scheduled services: their last success, and any failed or missed runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

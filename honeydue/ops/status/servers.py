@@ -1,7 +1,5 @@
 """Checks of the vendors' APIs, the servers, the firewall and the nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Checks of the public URLs, and of the users' requests."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Checks of the Cloudflare zone: its SSL mode, and our DNS records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Decides when the heartbeat's findings raise or resolve an alert, and pings Healthchecks.io."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """What `ops status` and the warning alert ask for after a move. None of it blocks a deploy."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The heartbeat's requests to the internet, with the standard library alone."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from http.client import HTTPException  # noqa: TID251 - the image has no httpx

@@ -1,7 +1,5 @@
 """The annotations by which a deploy recognizes a workload, and what it has declared for it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

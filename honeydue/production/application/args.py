@@ -1,7 +1,5 @@
 """The inputs of the application, which its components share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

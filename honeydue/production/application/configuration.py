@@ -1,7 +1,5 @@
 """The services' ConfigMaps and Secrets, named by a hash of their content (docs/decisions.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pulumi

@@ -1,7 +1,5 @@
 """Prevents Cloudflare credentials in the environment from being used for this stack's zone."""
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The top-level Cloudflare component: the zone's TLS settings and DNS records."""
 
-from __future__ import annotations
-
 import pulumi
 
 from honeydue.config.models.settings import Settings

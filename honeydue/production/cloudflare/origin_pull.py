@@ -1,7 +1,5 @@
 """The CA that verifies Cloudflare's client certificate (Authenticated Origin Pulls)."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The ports that the firewall opens. `ops status` compares the live firewall with them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from honeydue.config.models.cluster import API_PORT, Operator

@@ -1,7 +1,5 @@
 """Prepares the cluster for new servers during `pulumi up`, and waits for them to join."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime

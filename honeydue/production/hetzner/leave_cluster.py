@@ -9,8 +9,6 @@ Pulumi deletes the records first because they depend on the server. A `before_de
 server performs the steps in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ Only `ops rebuild` replaces a lost server. Every other run works around it, so t
 deploy a fix while servers are sold out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

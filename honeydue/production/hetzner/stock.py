@@ -1,7 +1,5 @@
 """Determines which server types Hetzner currently has available, and at what price."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

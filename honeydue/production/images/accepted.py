@@ -1,7 +1,5 @@
 """Validates the file of accepted vulnerabilities. trivy ignores a key that it does not know."""
 
-from __future__ import annotations
-
 import re
 from datetime import date
 from pathlib import Path

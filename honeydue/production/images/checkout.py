@@ -1,7 +1,5 @@
 """Resolves and compares commits in a local git checkout."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

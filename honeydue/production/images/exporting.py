@@ -1,7 +1,5 @@
 """Exports a commit from its git checkout, as the context of a build."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex

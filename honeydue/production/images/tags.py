@@ -4,8 +4,6 @@
 237c6b8-5d41402abc-20270104173000123456    the commit, the options' hash, and the time (UTC)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

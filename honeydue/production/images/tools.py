@@ -4,8 +4,6 @@ git, docker and trivy run as subprocesses and receive credentials through enviro
 no secret appears on a command line or on disk.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from itertools import takewhile

@@ -7,8 +7,6 @@ The user_data contains the cluster's keys. It is a Pulumi secret, and `node.sh m
 pods from reading it from Hetzner's metadata service.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

@@ -4,8 +4,6 @@ Go's YAML library parses strings such as `12345e6` or `0924653` as numbers, and 
 token can look like that. PyYAML (YAML 1.1) treats them as strings, so it would not quote them.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Renders kubeconfig files."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Builds kubeconfigs and the API client from keys and IP addresses, before any server exists."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

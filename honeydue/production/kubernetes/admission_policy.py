@@ -4,8 +4,6 @@ It allows images from the stack's registry that are pinned by digest, images lis
 config, and the Redis and database backup images (docs/decisions.md).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

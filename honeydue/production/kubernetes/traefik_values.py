@@ -4,8 +4,6 @@ The values work with chart versions 40 (K3s v1.36) and 41 (v1.37). K3s merges th
 values (image, tolerations, priority system-cluster-critical).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

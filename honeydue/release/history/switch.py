@@ -4,8 +4,6 @@ Meanwhile, no other run may start a service: the code that belongs to the data i
 one, and Redis may still refer to the old data.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """Decides which services of a run wait for which."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from honeydue.config.changes import ENCRYPTED

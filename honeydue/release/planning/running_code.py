@@ -4,8 +4,6 @@ That is the code of the release that should run, and of each interrupted deploy 
 beyond a canary. It excludes prebuilt images, and a release that a deploy has rejected.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator
 from itertools import takewhile

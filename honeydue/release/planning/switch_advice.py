@@ -1,7 +1,5 @@
 """What the operator can do while a database switch (history/switch.py) is unfinished."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from honeydue import suggest

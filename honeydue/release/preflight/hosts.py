@@ -1,7 +1,5 @@
 """Checks at Cloudflare that the stack's hosts can be served, before any server is ordered."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

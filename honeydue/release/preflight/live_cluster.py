@@ -1,7 +1,5 @@
 """Inspects the cluster before a run changes it: its lock and its drift."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

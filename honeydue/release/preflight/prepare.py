@@ -1,7 +1,5 @@
 """Everything that happens before the first resource is declared. It changes nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

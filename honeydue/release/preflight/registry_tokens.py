@@ -3,8 +3,6 @@
 Otherwise a mistake would show only later: in the next build, or when a new node pulls an image.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pulumi

@@ -1,7 +1,5 @@
 """Shows what a run is doing, in one line of Pulumi's display."""
 
-from __future__ import annotations
-
 from contextvars import copy_context
 
 import pulumi

@@ -1,7 +1,5 @@
 """Starts the rollouts of a deploy, and follows all of them while Kubernetes runs them at once."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

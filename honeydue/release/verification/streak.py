@@ -1,7 +1,5 @@
 """The one rule that judges a required path: before a deploy, on the canary, and afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from typing import Final, Literal

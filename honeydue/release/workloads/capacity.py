@@ -1,7 +1,5 @@
 """Whether more pods fit on the nodes. If they do not, the scheduler evicts other services."""
 
-from __future__ import annotations
-
 import math
 
 from lightkube.models.core_v1 import PodSpec

@@ -1,7 +1,5 @@
 """Polls a migration, backup, restore or backup verification Job until it finishes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

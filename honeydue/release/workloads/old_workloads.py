@@ -8,8 +8,6 @@ This module stops the workloads without deleting them, because after a failure t
 would recreate a missing workload.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists and scales Deployments and CronJobs. Each caller waits for the pods in its own way."""
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 from typing import Any, Final

@@ -4,8 +4,6 @@ A new pod copies all keys from the old one (redis.sh), and data survives a conta
 node is lost, the next pod copies them from the standby, a replica on another node.
 """
 
-from __future__ import annotations
-
 import pulumi
 import pulumi_random as random
 from pulumi_kubernetes.apps import v1 as apps
