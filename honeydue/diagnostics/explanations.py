@@ -17,10 +17,7 @@ _NODES_PAGE: Final = "docs/nodes.md#add-remove-or-resize-a-node"
 
 
 class Explanation(NamedTuple):
-    """The likely cause and the fix for Kubernetes error messages that match `pattern`.
-
-    Without a `fix`, `kind` says what is to blame.
-    """
+    """The likely cause of matching messages. Without a `fix`, `kind` says what is to blame."""
 
     pattern: str
     cause: str

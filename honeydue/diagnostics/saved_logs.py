@@ -142,10 +142,7 @@ def _file_name(cluster: Kubernetes, stack: str) -> str:
 
 
 def services_of(workload: str) -> tuple[str, str]:
-    """Return the values of SERVICE for which `ops logs SERVICE` includes this workload's pods.
-
-    A service's `preDeploy` command, such as a migration, also matches that service's name.
-    """
+    """Return each SERVICE whose `ops logs` has this workload, such as its `preDeploy`."""
     return workload, workload.removesuffix(PRE_DEPLOY)
 
 

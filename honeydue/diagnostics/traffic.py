@@ -36,10 +36,7 @@ class AccessLog(NamedTuple):
 
 @waiting_for("the cluster")
 def read(cluster: Cluster, seconds: float) -> AccessLog:
-    """Return the requests that Traefik logged in the last `seconds`. This never raises.
-
-    Traefik pods that are not ready or not reachable are skipped.
-    """
+    """Return the requests of the last `seconds`, from the pods that respond. This never raises."""
     query = f"tailLines={MAX_REQUESTS}&sinceSeconds={math.ceil(seconds) + 1}"
     try:
         proxies = cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
@@ -55,15 +52,11 @@ def read(cluster: Cluster, seconds: float) -> AccessLog:
 
 
 def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
-    """Return the requests that these pods have served."""
     return requests.served_by([pod.to_dict() for pod in pods], logged)
 
 
 def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[Request]]:
-    """Group logged HTTP requests by the service that they were addressed to.
-
-    A request that Traefik did not forward to a service is assigned by its host and path.
-    """
+    """Group requests by their service. One that Traefik did not forward is assigned by its URL."""
     grouped: dict[str, list[Request]] = {name: [] for name in services if services[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in grouped}
     for request in logged:

@@ -38,11 +38,7 @@ Regression = RequestOutcome | Literal["missing"]
 
 
 def p_value(new: Counts, old: Counts) -> float:
-    """Return the p-value for `new` having a higher rate than `old`.
-
-    This is the probability of at least this many affected requests in `new` if the true rates are
-    equal (Fisher's exact test, one-sided).
-    """
+    """Return the p-value for `new` having a higher rate (Fisher's exact test, one-sided)."""
     affected = new.affected + old.affected
     all_ways = _log_choose(new.requests + old.requests, affected)
     return sum(

@@ -34,10 +34,7 @@ def exit_count(pod: Json) -> int:
 
 
 def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
-    """Describe the pod's latest failure, such as `was OOM-killed`, or return "" if it has none.
-
-    The first `earlier_exits` container exits are ignored.
-    """
+    """Describe the latest failure after `earlier_exits`, such as `was OOM-killed`, or return ""."""
     if pod["status"].get("reason") == "Evicted":
         return "was evicted"
     if exit_count(pod) <= earlier_exits:
@@ -158,10 +155,7 @@ def stopped_service(deployment: Json) -> Finding | None:
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:
-    """Return True if a Deployment that should have pods has no ready pod.
-
-    Return False while one of its pods is starting or terminating, as in a normal rollout.
-    """
+    """Return True if it should have pods, but none is ready, or is starting or stopping."""
     if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
         return False
     own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]
@@ -169,10 +163,7 @@ def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> boo
 
 
 def _is_starting_or_stopping(pod: Json, now: datetime) -> bool:
-    """Return True if the pod is starting for the first time, or is shutting down.
-
-    Both states are temporary: the startup probe and the termination grace period limit them.
-    """
+    """Both states are temporary: the startup probe and the grace period limit them."""
     running = [status for status in _containers(pod) if "running" in status["state"]]
     if deadline := pod["metadata"].get("deletionTimestamp"):  # Pods on dead nodes exceed this.
         return bool(running) and now < datetime.fromisoformat(deadline)

@@ -20,11 +20,7 @@ def run(
     variables: Mapping[str, str] | None = None,
     timeout: float | None = None,
 ) -> subprocess.CompletedProcess[Any]:
-    """Run a tool to completion and capture its output, as text unless `stdin` is bytes.
-
-    `variables` are added to the tool's environment. Raises OpsError if the tool is not installed,
-    and TimeoutExpired after `timeout` seconds.
-    """
+    """Run a tool, and capture its output, as text unless `stdin` is bytes. Raises OpsError."""
     with waiting_for(tool):
         return subprocess.run(
             [tool, *arguments],

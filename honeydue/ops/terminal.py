@@ -64,10 +64,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def say(text: str, color: str = "") -> None:
-    """Print and flush a line.
-
-    Write errors are ignored, so that closing the terminal does not abort a running rollback.
-    """
+    """Print a line. A write error is ignored, so that a closed terminal aborts no rollback."""
     painted = paint(text, color) if color else text
     try:
         if _waits:
@@ -118,11 +115,7 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
 
 
 def showing_slow_requests() -> AbstractContextManager[None]:
-    """Return a context in which a slow API request shows what the command is waiting for.
-
-    Without a terminal, the message goes to stderr, to keep piped output clean. Each message
-    is printed only once there.
-    """
+    """Show what a slow request waits for. Without a terminal, print that once, to stderr."""
     return showing_waits(partial(waiting, print_line=cache(note)))
 
 
@@ -165,7 +158,6 @@ def report(error: Exception) -> None:
 
 
 def confirmed(question: str, *, yes: bool) -> bool:
-    """Prompt for confirmation, unless `yes` (the --yes option) is set."""
     if yes:
         return True
     if not sys.stdin.isatty():
@@ -213,10 +205,7 @@ def ask(question: str, check: Check, default: str = "", *, hidden: bool = False)
 
 
 def choose(question: str, options: Collection[str], preferred: str = "") -> str:
-    """Return one of `options`, prompting the operator only if necessary.
-
-    Return `preferred` if it is among the options. Otherwise prompt, unless there is only one.
-    """
+    """Return `preferred` if it is an option. Otherwise prompt, unless there is only one."""
     if preferred in options:
         return preferred
     if len(options) == 1:

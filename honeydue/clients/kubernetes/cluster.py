@@ -238,11 +238,7 @@ def open_kubeconfig(file: Path, fix: str = "") -> Cluster:
 
 
 def _node_of(name: str, member: Any) -> core_v1.Node:
-    """Build a placeholder Kubernetes Node for an etcd member whose Node is missing.
-
-    K3s removes an etcd member when the member's Node is deleted. Creating and then deleting the
-    placeholder triggers that removal.
-    """
+    """Build a placeholder for a member's missing Node. Deleting it makes K3s remove the member."""
     meta = ObjectMeta(
         name=name,
         labels={ETCD: "true"},

@@ -42,11 +42,7 @@ def _is_daemon(pod: Pod) -> bool:
 
 
 def unready_pods(cluster: Cluster, name: str) -> list[str]:
-    """Return a message for each DaemonSet pod on the node that is not ready.
-
-    A DaemonSet creates its pod only after the node is Ready, so a missing Traefik pod also
-    counts as not ready.
-    """
+    """Describe the node's unready DaemonSet pods. Traefik's appears only once the node is Ready."""
     if not _traefik_pods(cluster, name) and cluster.find(DaemonSet, "traefik", SYSTEM):
         return [f"{name} has no Traefik pod yet"]
     return [
@@ -68,10 +64,7 @@ def drain(cluster: Cluster, name: str, report: Report = no_report) -> None:
 
 
 def terminate_traefik(cluster: Cluster, name: str, report: Report = no_report) -> None:
-    """Delete the node's Traefik pod and wait until it has terminated.
-
-    The DaemonSet then creates a new pod. Raises NodeError.
-    """
+    """Delete the node's Traefik pod, which is then recreated, and wait for it. Raises NodeError."""
     old = {uid_of(pod) for pod in _traefik_pods(cluster, name)}
 
     def remaining() -> list[str]:
@@ -112,10 +105,7 @@ def _hand_over(cluster: Cluster, name: str, report: Report) -> None:
 
 
 def _evict(cluster: Cluster, name: str) -> list[str]:
-    """Request the eviction of the node's pods, and return the names of those not yet gone.
-
-    A PodDisruptionBudget can delay an eviction.
-    """
+    """Request evictions, which a PodDisruptionBudget can delay. Return the remaining pods."""
     remaining = [
         pod for pod in _pods(cluster, name) if not (_is_daemon(pod) or label(pod, HANDS_OVER))
     ]

@@ -1,7 +1,4 @@
-"""An HTTP transport that fails over between Kubernetes API servers, and its connections.
-
-Each manager (control plane node) runs one API server.
-"""
+"""An HTTP transport that fails over between Kubernetes API servers, and its connections."""
 
 import json
 import os
@@ -153,7 +150,6 @@ class Failover(httpx2.BaseTransport):
         raise UnreachableError(what, suggest.ops("status"))
 
     def prefer_another(self) -> None:
-        """Try a different API server first for future requests."""
         names = list(self._servers)
         self.current_manager = names[names.index(self.current_manager) - 1]
 
@@ -190,7 +186,6 @@ def message_in(body: str) -> str:
 
 
 def cause_of(error: httpx2.TransportError) -> str:
-    """Return a short description of a connection error."""
     if isinstance(error, httpx2.TimeoutException):
         return TIMED_OUT
     if "CERTIFICATE_VERIFY_FAILED" in str(error):

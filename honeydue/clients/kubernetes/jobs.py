@@ -46,7 +46,6 @@ def outcome(pods: Sequence[Pod], mask: Callable[[str], str]) -> str:
 
 
 def pre_deploy_jobs(cluster: Kubernetes) -> list[Job]:
-    """Return the Jobs that run the services' `preDeploy` commands, such as database migrations."""
     return [job for job in cluster.all(Job) if label(job).endswith(PRE_DEPLOY)]
 
 

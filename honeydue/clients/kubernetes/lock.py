@@ -40,10 +40,7 @@ class LockHolder:
 
     @property
     def killed(self) -> bool:
-        """True if the command that holds the lock is no longer running.
-
-        A process on another machine cannot be checked, and is assumed to be running.
-        """
+        """True if its process has exited. One on another machine is assumed to be running."""
         if not self.is_local:
             return False
         state = run("ps", "-o", "stat=", "-p", str(self.process)).stdout.strip()

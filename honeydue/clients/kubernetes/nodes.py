@@ -78,10 +78,7 @@ def _problem(node: core_v1.Node, readyz: Response | None) -> str:
 
 
 def describe(node: core_v1.Node, readyz: Response | None) -> Node:
-    """Convert a Kubernetes Node to a `Node` summary.
-
-    `readyz` is the /readyz response of the node's API server, or None for a worker node.
-    """
+    """`readyz` is the /readyz response of a manager's API server, and None for an agent."""
     system = (node.status or NodeStatus()).nodeInfo
     mark = annotation(node, REMOVAL)
     return Node(
@@ -106,10 +103,7 @@ def k3s_version(node: core_v1.Node) -> str:
 
 
 def matching_or_empty(pattern: str, text: str) -> str:
-    """Return `text` if all of it matches the pattern, otherwise "".
-
-    Values that a node reports are untrusted, and end up in commands suggested to the operator.
-    """
+    """Values that a node reports are untrusted, and end up in commands that we suggest."""
     return text if re.fullmatch(pattern, text) else ""
 
 

@@ -21,17 +21,12 @@ _Condition = core_v1.PodCondition | core_v1.NodeCondition | JobCondition | Repli
 
 
 class Object(Protocol):
-    """A Kubernetes object of any kind."""
-
     @property
     def metadata(self) -> ObjectMeta | None: ...
 
 
 def filled(field: AnyValue | None) -> AnyValue:
-    """Assert that a field is not None, and return it.
-
-    Use it for fields that an API always sets, although their type is optional.
-    """
+    """Assert that a field which the API always sets is not None, although its type is optional."""
     assert field is not None
     return field
 
@@ -49,7 +44,6 @@ def namespace_of(item: Object) -> str:
 
 
 def in_app_namespace(item: Object) -> bool:
-    """Return True if the Kubernetes object is in the application's namespace."""
     return namespace_of(item) == NAMESPACE
 
 
@@ -58,12 +52,10 @@ def uid_of(item: Object) -> str:
 
 
 def label(item: Object, key: str = NAME) -> str:
-    """Return a label's value, or "". `key` defaults to `app.kubernetes.io/name`."""
     return str((metadata(item).labels or {}).get(key, ""))
 
 
 def annotation(item: Object, key: str) -> str:
-    """Return an annotation's value, or ""."""
     return str((metadata(item).annotations or {}).get(key, ""))
 
 

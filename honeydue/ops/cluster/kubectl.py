@@ -15,7 +15,6 @@ from honeydue.local.processes import started
 def kubectl(
     cluster: Kubernetes, *arguments: str, stdin: bytes
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run kubectl with the given standard input, and capture its output."""
     with started_kubectl(
         cluster, *arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:

@@ -45,10 +45,7 @@ class ConflictError(OpsError):
 
 
 class StackFile:
-    """A stack's settings file, Pulumi.<stack>.yaml.
-
-    Decrypting it takes a second, so the values are cached until `clear_cache()` is called.
-    """
+    """Decrypting the file takes a second, so its values are cached until `clear_cache()`."""
 
     def __init__(self, cli: Cli) -> None:
         self.file = cli.folder / f"Pulumi.{cli.stack}.yaml"
@@ -97,10 +94,7 @@ class StackFile:
         self._decrypted = None
 
     def reveal(self, secret: dict[str, str]) -> Any:
-        """Decrypt a secret value from a Pulumi plan file or from Pulumi's state.
-
-        Only `pulumi config get` can decrypt a single value, so this uses a temporary config file.
-        """
+        """Decrypt one value of a plan or the state. Only `pulumi config get` can do that."""
         config = {_SCRATCH: {"secure": secret["ciphertext"]}}
         with _scratch_file(load(self.file), config) as file:
             return json.loads(self._cli.run("config", "get", _SCRATCH, "--config-file", str(file)))

@@ -56,10 +56,7 @@ def killed(readings: Readings) -> list[Finding]:
 
 
 def _unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
-    """Report the Deployments that have no ready pod.
-
-    Skip those in `explained`, for which a more specific problem was already found.
-    """
+    """Report the Deployments without a ready pod, unless a more specific finding explains that."""
     pods = [pod.to_dict() for pod in readings.objects.pods]
     for deployment in filter(in_app_namespace, readings.objects.deployments):
         name = name_of(deployment)

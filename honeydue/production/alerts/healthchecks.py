@@ -27,10 +27,7 @@ PING_GAP_SECONDS: Final = 10
 
 @dataclass
 class Alert:
-    """Decides when to report success or failure to one Healthchecks.io check.
-
-    Healthchecks notifies the operator only when the check changes between up and down.
-    """
+    """Decides what to report to one check. Healthchecks notifies only when its state changes."""
 
     recent: deque[set[str]] = field(default_factory=lambda: deque(maxlen=WINDOW))
     """For each recent monitoring round, the services, nodes or URLs that had a problem."""
@@ -90,11 +87,7 @@ class Alert:
         return [(True, text)]
 
     def _fail(self, problems: Sequence[Finding], confirmed: set[str]) -> list[tuple[bool, str]]:
-        """Return the pings that report a failure to Healthchecks.
-
-        Healthchecks notifies only when a check changes state. If the check is already down and a
-        new problem appears, a success ping is therefore sent first.
-        """
+        """If the check is already down, only a success before it gets a new problem notified."""
         pings = [(False, "\n\n".join(map(_describe, problems)))]
         if self.is_up or confirmed - self.notified:
             self.notified |= self.recent[-1]

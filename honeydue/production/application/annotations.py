@@ -14,8 +14,7 @@ from honeydue.health.pods import DECLARED
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation that holds the hash of a workload's declared spec."""
 CHANGED_BY: Final = "honeydue.com/revision"
-"""The annotation with the release history's number for the deploy that last changed a workload.
-"""
+"""The annotation with the number of the revision that last changed a workload."""
 CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
 """The annotation that `kubectl rollout history` lists beside each of Kubernetes' own revisions."""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}

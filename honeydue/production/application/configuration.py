@@ -113,11 +113,7 @@ class Configuration(pulumi.ComponentResource):
         return name_of(config_map)
 
     def _secret(self, title: str, service: Service) -> pulumi.Output[str] | None:
-        """Declare the service's Secret and return its name, or None if the service has no secrets.
-
-        The name ends in an HMAC of the values. It is unknown in a stack's first preview, because
-        the HMAC key has not been generated yet.
-        """
+        """Declare the service's Secret, if any. The first preview cannot know its name's HMAC."""
         names = self._settings.secrets_of(service)
         if names and title not in self._secrets:
             values: dict[str, pulumi.Input[str]] = dict(self._settings.secret_values_of(service))

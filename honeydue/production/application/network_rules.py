@@ -77,10 +77,7 @@ def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
 
 
 def heartbeat_policy(ping_ports: Iterable[int]) -> Policy:
-    """Return the NetworkPolicy for the namespace of the heartbeat, the in-cluster health monitor.
-
-    It allows no ingress. `ping_ports` are the ports of the external URLs that the monitor pings.
-    """
+    """Allow no ingress to the heartbeat. `ping_ports` are those of the URLs that it pings."""
     rules: list[Rule] = [
         {"to": [_INTERNET], "ports": _ports(*{80, 443, *ping_ports})},  # A URL may redirect to 80.
         {"to": [_NODES], "ports": _ports(API_SERVER)},

@@ -16,11 +16,7 @@ OTHER_CREDENTIALS: Final = (
 
 
 def refuse_other_credentials() -> pulumi.ResourceOptions:
-    """Return resource options that block changes if the shell has other Cloudflare credentials.
-
-    The provider sends environment variables such as CLOUDFLARE_API_KEY along with the stack's
-    token. If one is set, these options make every create or update of a Cloudflare resource fail.
-    """
+    """Return options that fail every change at Cloudflare if the shell has OTHER_CREDENTIALS."""
     names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
     if not names:
         return pulumi.ResourceOptions()

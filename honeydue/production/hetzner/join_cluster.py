@@ -57,11 +57,7 @@ def cluster_exists(cluster: ClusterSettings, plan: ServerPlan, project: Project 
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
-    """Return the private IP of each manager (control plane node) that a new node can join through.
-
-    This includes managers that this Pulumi run will remove, because they may be the only current
-    members of the cluster.
-    """
+    """Return the private IPs to join through. One that this run removes may be the only member."""
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
     if not project:
         return wanted
@@ -82,11 +78,7 @@ async def check_cluster_and_remove_lost_nodes(
     *,
     k3s: str,
 ) -> None:
-    """Check the planned node changes, and remove Kubernetes nodes whose servers no longer exist.
-
-    Raise NodeError if the K3s version change is unsupported, or if a server would be deleted
-    without being drained.
-    """
+    """Raises NodeError for an unsupported change of K3s, or a deletion without a drain."""
     nodes = await peek(running) or {}  # unknown in the first preview
     for node in nodes.values():
         if not node.ready:
@@ -110,11 +102,7 @@ async def check_cluster_and_remove_lost_nodes(
 
 
 def remove_lost_node(api: Cluster, name: str, report: Report) -> None:
-    """Remove a Kubernetes node that has no Hetzner server of the same name.
-
-    This frees the name in etcd, so that a replacement can join. A node that stays Ready is kept,
-    because its server was only renamed.
-    """
+    """Free the name in etcd for a replacement. A node that stays Ready was only renamed."""
 
     def still_ready() -> list[str]:
         node = api.nodes().get(name)
@@ -197,10 +185,7 @@ async def reinstall(
     *,
     plan: ServerPlan,
 ) -> Mapping[str, str]:
-    """Reinstall the existing servers when `ops rebuild` replaces the whole cluster.
-
-    Wait until every node has joined the new cluster, then return `ids`.
-    """
+    """Reinstall the servers of a discarded cluster, and return `ids` once all have joined."""
 
     def reinstall_one(name: str) -> None:
         _log_progress(f"reinstalling {name}")
@@ -217,10 +202,7 @@ async def reinstall(
 
 
 def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
-    """Power off servers during a rebuild, so that their old K3s cannot contact the new cluster.
-
-    Raises NodeError.
-    """
+    """Keep these servers' old K3s from contacting the new cluster. Raises NodeError."""
     for name, server in hetzner.servers().items():
         if name in names and server.status != Server.STATUS_OFF:
             try:
@@ -238,7 +220,7 @@ def _is_old(project: Project, name: str) -> bool:
 
 
 def _age(server: Server) -> float:
-    """Return the number of seconds since the server was created."""
+    """Return the server's age in seconds."""
     return (datetime.now(UTC) - filled(server.created)).total_seconds()
 
 

@@ -113,10 +113,7 @@ def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
 
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
-    """Return the cheapest available server types to suggest instead of `wanted`.
-
-    Those in the same location come first, followed by others in the same Hetzner network zone.
-    """
+    """Return the cheapest available types in the same location, and then in its network zone."""
     offers = sorted(offer for kind in types for offer in _offers(kind) if offer.placement != wanted)
     local = [offer for offer in offers if offer.placement.location == wanted.location]
     nearby = [

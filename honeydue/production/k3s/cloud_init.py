@@ -202,11 +202,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 
 
 def registries(registry: Credentials | None) -> dict[str, Any]:
-    """Return /etc/rancher/k3s/registries.yaml, which has containerd's registry credentials.
-
-    With this file, a node can pull private images even if a pod has no image pull secret, or the
-    secret is not available yet.
-    """
+    """Return containerd's credentials, with which a pod needs no image pull secret."""
     if registry is None:
         return {}
     return {

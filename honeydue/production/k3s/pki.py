@@ -64,10 +64,7 @@ def agent_key(password: str) -> str:
 
 
 def node_password(password: str, node: str) -> str:
-    """Derive a node's K3s password from the cluster's password and the node's name.
-
-    The result must be stable, because K3s rejects a node that rejoins with a different password.
-    """
+    """Derive a stable password, because K3s rejects a node that rejoins with a different one."""
     return hmac.digest(password.encode(), f"honeydue {node}".encode(), "sha256").hex()
 
 
@@ -170,10 +167,7 @@ class Pki(pulumi.ComponentResource):
     def _admin(
         self, ca_key: pulumi.Output[str], ca: pulumi.Output[str]
     ) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
-        """Create the `system:masters` key and client certificate that Pulumi and `ops` use.
-
-        People get their own certificates (honeydue/production/kubernetes/kubeconfigs.py).
-        """
+        """Create the `system:masters` key and certificate, which only Pulumi and `ops` use."""
         key = tls.PrivateKey(
             f"{self._name}-admin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child
         )

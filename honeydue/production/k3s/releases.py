@@ -34,7 +34,6 @@ CARRIED: Final = K3s.read(versions.K3S)
 
 
 def numbers(version: str) -> list[int]:
-    """Return the numeric components of a version, for use as a sort key."""
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
@@ -97,10 +96,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
 
 
 def end_of_life_warning(version: str, today: date | None = None) -> str:
-    """Return a warning if this version no longer receives security fixes, otherwise "".
-
-    Dates that are not in SUPPORTED_UNTIL are extrapolated at four months per minor version.
-    """
+    """Return a warning if this version no longer gets security fixes, and otherwise ""."""
     end = end_of_life(minor(version), versions.SUPPORTED_UNTIL)
     if (today or date.today()) <= end:
         return ""

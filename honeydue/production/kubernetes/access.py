@@ -37,10 +37,7 @@ class Access:
     nodes: pulumi.Output[Mapping[str, Node]]
     """The cluster's nodes at the start of this Pulumi run. Empty if the cluster is unreachable."""
     provider_kubeconfig: pulumi.Output[str]
-    """The kubeconfig for Pulumi's Kubernetes provider.
-
-    It lists only one control plane node, so adding a node does not change it.
-    """
+    """For Pulumi's provider. It lists only one manager, so adding a node does not change it."""
 
     def __init__(
         self, cluster: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki

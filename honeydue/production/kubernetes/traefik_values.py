@@ -121,10 +121,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
 
 
 def dynamic_configuration(*, origin_pull: bool = True) -> dict[str, str]:
-    """Return Traefik's dynamic configuration files by name.
-
-    With `origin_pull`, port 443 requires Cloudflare's client certificate.
-    """
+    """Return the files by name. With `origin_pull`, port 443 requires Cloudflare's certificate."""
     only_cloudflare = {
         "caFiles": [ORIGIN_PULL_CA],
         "clientAuthType": "RequireAndVerifyClientCert",

@@ -133,10 +133,7 @@ def checked_plan(
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
-    """Include this stack's name in suggested commands, unless it is the only stack.
-
-    After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
-    """
+    """After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production."""
     organization = pulumi.get_organization()
     if organization and organization != stacks.DIY_ORGANIZATION:
         os.environ.setdefault(suggest.FULL_NAME, f"{organization}/{stack}")
@@ -149,7 +146,6 @@ def _file_of(stack: str) -> Path:
 
 
 def load_settings(in_use: Sequence[Config] = ()) -> Settings:
-    """Load and validate the current stack's settings. Raises OpsError."""
     stack = pulumi.get_stack()
     # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
     return stack_file.validate(stack, all_config(), _file_of(stack), in_use)

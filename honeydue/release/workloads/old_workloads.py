@@ -65,10 +65,7 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
 def stop_predecessors(
     cluster: Cluster, service: Service, old: Iterable[str], report: Report
 ) -> None:
-    """Stop the `old` workloads, which may be this service under a previous name.
-
-    This keeps two copies of the service from running at once. Raises OpsError.
-    """
+    """Stop the `old` workloads, so that the service never runs under two names. Raises OpsError."""
     for name in old:
         if service.schedule:
             _suspend(cluster, name)

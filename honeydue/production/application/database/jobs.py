@@ -133,10 +133,7 @@ def restic_variables(backups: DatabaseBackups, cluster: str, other: str = "") ->
 
 
 def libpq_variables(settings: Settings, other: str = "") -> dict[str, str]:
-    """Return the environment variables for a direct (unpooled) database connection.
-
-    Raises KeyError if no database is configured.
-    """
+    """Return the variables of a direct, unpooled connection. Raises KeyError without a database."""
     database = other_databases.connection(settings, other)
     ca = database.get("ca") if other else settings.database.ca
     backups = settings.database.backups
