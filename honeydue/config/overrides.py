@@ -22,10 +22,7 @@ REHEARSAL_BACKEND: Final = "HONEYDUE_REHEARSAL_BACKEND"
 
 
 def refuse_for_a_real_stack(stack: str) -> None:
-    """Raise OpsError if environment variables would send a real stack's requests to fake APIs.
-
-    Such variables can be left over from a local simulation, and would expose real credentials.
-    """
+    """Raise OpsError if leftover variables would send real credentials to the fake APIs."""
     backend = os.environ.get("PULUMI_BACKEND_URL")
     if stack == "rehearsal" or (backend and backend == os.environ.get(REHEARSAL_BACKEND)):
         return

@@ -27,10 +27,7 @@ class Explanation(NamedTuple):
 
 
 def of_a_pull(node: str, image: str) -> Sequence[Explanation]:
-    """Return the rules for an image that cannot be pulled.
-
-    "failed to authorize" is no evidence: containerd begins every error of a token request with it.
-    """
+    """No rule uses "failed to authorize", with which containerd begins every token error."""
     set_token = suggest.pulumi("config set --secret --path", READING_TOKEN)
     denied = r"\b40[13]\b|nauthorized|no basic auth|denied|orbidden"
     is_prebuilt = re.search(r":[^/]+@", image)  # The images that we build are run without a tag.
@@ -137,10 +134,7 @@ _REPEATED: Final = re.compile(
 
 
 def short(message: str) -> str:
-    """Shorten a message to one line, without the prefixes that container runtimes repeat.
-
-    A long message is truncated in the middle, because the cause is at the end.
-    """
+    """Make one line without repeated prefixes. Cut the middle, because the cause is at the end."""
     line = re.sub(r"(sha256:[0-9a-f]{12})[0-9a-f]{52}", r"\1…", _REPEATED.sub("", message))
     line = " ".join(line.split())
     return line if len(line) <= 300 else f"{line[:150]} … {line[-150:]}"

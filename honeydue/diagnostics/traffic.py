@@ -22,10 +22,7 @@ MAX_REQUESTS: Final = 10_000
 
 
 class AccessLog(NamedTuple):
-    """The HTTP requests from the access logs of all Traefik pods.
-
-    `is_readable` is True if at least one ready pod's log was read, and `is_complete` if all were.
-    """
+    """It `is_readable` if one ready Traefik pod's log was read, and `is_complete` if all were."""
 
     requests: list[Request]
     is_complete: bool

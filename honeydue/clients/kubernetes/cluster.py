@@ -119,10 +119,7 @@ class Cluster(Kubernetes):
     def require_quorum_without(
         self, name: str, report: Report = no_report, *, leaves: bool
     ) -> None:
-        """Wait until etcd would keep quorum without this node. Raises NodeError on timeout.
-
-        `leaves` is True if the node will be removed from etcd, and False if it will only be down.
-        """
+        """Wait until etcd can do without this node, as in `quorum_problem`. Raises NodeError."""
 
         def blockers() -> list[str]:
             why = quorum_problem(self.nodes(), name, leaves=leaves)

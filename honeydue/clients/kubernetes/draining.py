@@ -53,10 +53,7 @@ def unready_pods(cluster: Cluster, name: str) -> list[str]:
 
 
 def drain(cluster: Cluster, name: str, report: Report = no_report) -> None:
-    """Cordon the node and evict its pods, one per service at a time, like `kubectl drain`.
-
-    Then terminate the node's Traefik pod, which first finishes its requests. Raises NodeError.
-    """
+    """Evict the pods like `kubectl drain`, and then terminate Traefik's. Raises NodeError."""
     cluster.patch(core_v1.Node, name, spec={"unschedulable": True})
     _hand_over(cluster, name, report)
     wait_or_fail(f"{name} cannot be drained", lambda: _evict(cluster, name), DRAIN_SECONDS, report)

@@ -19,10 +19,7 @@ NAME: Final = "operation"
 
 @dataclass(frozen=True)
 class LockHolder:
-    """The `ops` command that holds the cluster-wide lock against concurrent changes.
-
-    The fields are untrusted: anyone who can write the lock's ConfigMap can set them.
-    """
+    """The command that holds the lock. Anyone who can write its ConfigMap can forge the fields."""
 
     title: str  # the command line
     user: str

@@ -26,11 +26,7 @@ def kubectl(
 def started_kubectl(
     cluster: Kubernetes, *arguments: str, **streams: Any
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Start kubectl, and stop it when the block exits.
-
-    The client key is passed in an environment variable, because a killed command would leave a key
-    file behind.
-    """
+    """Pass the client key in a variable, because a killed command would leave a key file behind."""
     (user,) = cluster.config["users"]
     version = {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {

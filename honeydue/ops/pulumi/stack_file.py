@@ -104,10 +104,7 @@ class StackFile:
         self._store({path: new}, [path] if secret else [])
 
     def write(self, change: Change) -> None:
-        """Write a map from config paths to values: all of it, or after an error nothing.
-
-        Unchanged values are skipped, because encrypting a secret takes a second.
-        """
+        """Write all or nothing. Skip unchanged values, because encrypting one takes a second."""
         has_secrets = any(path.startswith(ENCRYPTED) for path in change)
         now = self.decrypted() if has_secrets else self.written()
         if changed := {path: new for path, new in change.items() if new != value(now, path)}:

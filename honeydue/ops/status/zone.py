@@ -43,10 +43,7 @@ def ssl_mode(readings: Readings) -> Iterator[Line]:
 
 
 def dns_records(readings: Readings) -> Iterator[Line]:
-    """Report DNS records that were added, edited, renamed or deleted.
-
-    `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.
-    """
+    """Report added, edited, deleted and renamed records, as a failed move or maintenance leaves."""
     planned = _records_of_ready_nodes(readings)
     if not planned or unfinished_rebuild(readings.history):  # It will adopt and rename them.
         return

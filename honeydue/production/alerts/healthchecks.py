@@ -45,10 +45,7 @@ class Alert:
         send: Callable[[bool, str], str],
         hidden: Collection[str] = (),
     ) -> str:
-        """Report the current problems to Healthchecks. Return why delivery failed, or "".
-
-        `send(is_success, text)` delivers one ping, and returns its error or "".
-        """
+        """Send the pings with `send(is_success, text)`. Both return a delivery's error, or ""."""
         failure = ""
         for number, (is_success, text) in enumerate(self.pings(problems, hidden)):
             if number:

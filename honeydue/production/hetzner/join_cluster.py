@@ -32,10 +32,7 @@ REBOOT_SECONDS: Final = 360
 NODE_MONITOR_SECONDS: Final = 90
 """How long to wait for a lost node to become NotReady. Kubernetes takes 40 seconds to notice."""
 TRAEFIK_SECONDS: Final = 120
-"""How long to wait for Traefik to become ready on a new node.
-
-After this timeout `pulumi up` continues anyway, because its remaining changes may fix Traefik.
-"""
+"""How long to wait for a new node's Traefik. The run then continues, because it may fix that."""
 
 
 def cluster_exists(cluster: ClusterSettings, plan: ServerPlan, project: Project | None) -> bool:

@@ -20,10 +20,7 @@ _LONGEST_LINE: Final = 100  # characters
 
 
 class Checkout:
-    """The git checkout of a service's own repository, or by default of the application.
-
-    `project` is the directory that contains Pulumi.yaml.
-    """
+    """The checkout of a service's own repository, or else of the application."""
 
     def __init__(self, project: Path, config: Config, service: Service | None = None) -> None:
         self._setting = "honeydue:app.path"
