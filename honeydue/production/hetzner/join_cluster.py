@@ -2,8 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
 from ipaddress import IPv4Address
 from typing import Final
 
@@ -137,65 +137,91 @@ def refuse_undrained_deletion(
             )
 
 
-async def wait(
-    hetzner: Hetzner,
-    project: Project | None,
-    ids: Mapping[str, str],
-    api: Cluster,
-    agent_key: str,
-    *,
-    plan: ServerPlan,
-) -> Mapping[str, str]:
-    """Wait until every new Hetzner server has joined the cluster and can serve traffic.
+@dataclass(frozen=True)
+class Joining:
+    """Waits for this run's servers. `ids` has their IDs by node, and each wait returns it."""
 
-    Servers that joined in an earlier Pulumi run are skipped, so that an unhealthy node cannot block
-    an update. Servers older than the boot timeout are skipped too, except during `ops rebuild`.
+    hetzner: Hetzner
+    plan: ServerPlan
+    ids: Mapping[str, str]
+    api: Cluster
+    agent_key: str
 
-    `ids` maps node names to server IDs, and is returned unchanged. `project` lists the servers that
-    existed when this Pulumi run started.
-    """
-    names = [name for name in ids if ids[name] not in plan.joined.values()]
-    if not names:
+    async def wait(self, project: Project | None) -> Mapping[str, str]:
+        """Wait until every new server can serve traffic. `project` was read when the run started.
+
+        Servers that joined in an earlier run are skipped, so that an unhealthy node cannot block
+        an update. Servers older than the boot timeout are skipped too, except during `ops rebuild`.
+        """
+        ids, plan = self.ids, self.plan
+        names = [name for name in ids if ids[name] not in plan.joined.values()]
+        if not names:
+            return ids
+        if plan.replaces_lost:  # A rebuild will route traffic to them, whatever their age.
+            await asyncio.to_thread(self._wait, names, BOOT_SECONDS)
+            return ids
+        if not project or all(_is_old(project, name) for name in names):
+            return ids
+        servers = await asyncio.to_thread(self.hetzner.servers)
+        ages = {name: _age(server) for name, server in servers.items()}
+        if new := [name for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS]:
+            left = BOOT_SECONDS - min(ages[name] for name in new)
+            # In a resumed first run, older servers could not join before the bootstrap node did.
+            await asyncio.to_thread(self._wait, names if plan.is_creation_unfinished else new, left)
         return ids
-    wait_for = partial(_wait, hetzner, api, agent_key, plan=plan)
-    if plan.replaces_lost:  # A rebuild will route traffic to them, whatever their age.
-        await asyncio.to_thread(wait_for, names, BOOT_SECONDS)
+
+    async def reinstall(self, user_data: Mapping[str, str]) -> Mapping[str, str]:
+        """Reinstall the servers of a discarded cluster, and wait until all have joined."""
+        hetzner, ids = self.hetzner, self.ids
+
+        def reinstall_one(name: str) -> None:
+            _log_progress(f"reinstalling {name}")
+            server = hetzner.server_by_id(int(ids[name]))
+            hetzner.protect(server, on=False)
+            hetzner.reinstall(server, NODE_IMAGE, user_data[name])
+            hetzner.protect(hetzner.server_by_id(int(ids[name])), on=is_protected(server))
+
+        old = ids.keys() & self.plan.existing.keys()
+        await asyncio.to_thread(power_off, hetzner, old, _log_progress)
+        await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
+        await asyncio.to_thread(self._wait, list(ids), BOOT_SECONDS)
         return ids
-    if not project or all(_is_old(project, name) for name in names):
-        return ids
-    servers = await asyncio.to_thread(hetzner.servers)
-    ages = {name: _age(server) for name, server in servers.items()}
-    if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
-        left = BOOT_SECONDS - min(new.values())
-        # In a resumed first run, older servers could not join before the bootstrap node existed.
-        awaited = names if plan.is_creation_unfinished else list(new)
-        await asyncio.to_thread(wait_for, awaited, left)
-    return ids
 
+    def _wait(self, names: Sequence[str], seconds: float) -> None:
+        def problems() -> list[str]:
+            self.api.create_bootstrap_token(self.agent_key)
+            return self.api.join_problems(names)
 
-async def reinstall(
-    hetzner: Hetzner,
-    user_data: Mapping[str, str],
-    ids: Mapping[str, str],
-    api: Cluster,
-    agent_key: str,
-    *,
-    plan: ServerPlan,
-) -> Mapping[str, str]:
-    """Reinstall the servers of a discarded cluster, and return `ids` once all have joined."""
+        def pods() -> list[str]:
+            return [pod for name in names for pod in draining.unready_pods(self.api, name)]
 
-    def reinstall_one(name: str) -> None:
-        _log_progress(f"reinstalling {name}")
-        server = hetzner.server_by_id(int(ids[name]))
-        hetzner.protect(server, on=False)
-        hetzner.reinstall(server, NODE_IMAGE, user_data[name])
-        hetzner.protect(hetzner.server_by_id(int(ids[name])), on=is_protected(server))
+        left = wait_for_first_boot(
+            self.hetzner,
+            self.api,
+            names if self.plan.is_cluster_discarded else self.plan.new,
+            problems,
+            seconds=seconds,
+            is_new_cluster=not self.plan.joined,
+            report=_log_progress,
+        )
+        if left:
+            what = f"timed out waiting for nodes to join the cluster: {'; '.join(left)}"
+            raise NodeError(what, self._how_to_retry(names))
+        wait_until(pods, TRAEFIK_SECONDS, _log_progress)
 
-    old = ids.keys() & plan.existing.keys()
-    await asyncio.to_thread(power_off, hetzner, old, _log_progress)
-    await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
-    await asyncio.to_thread(_wait, hetzner, api, agent_key, list(ids), BOOT_SECONDS, plan=plan)
-    return ids
+    def _how_to_retry(self, names: Sequence[str]) -> str:
+        if self.plan.is_cluster_discarded:
+            return advice_after_timeout(suggest.ops("rebuild", allow_danger=True))
+        if not self.plan.joined:  # `ops nodes` needs a cluster that has been up.
+            return advice_after_timeout(suggest.ops("rebuild --new-keys"))
+        try:
+            nodes = self.api.nodes()
+        except UnreachableError as error:  # The new servers may be healthy.
+            return error.fix
+        failed = [name for name in names if name not in nodes or nodes[name].problem]
+        commands = [suggest.ops("nodes replace", name) for name in failed]
+        commands.append(suggest.ops("rebuild" if self.plan.replaces_lost else "repair"))
+        return advice_after_timeout(" && ".join(commands))
 
 
 def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
@@ -261,51 +287,3 @@ def advice_after_timeout(reinstall: str) -> str:
         "       Only if a reinstall fails too, because a new server may be sold out: delete the "
         f"server in that console, then: {suggest.ops('rebuild')}"
     )
-
-
-def _wait(
-    hetzner: Hetzner,
-    api: Cluster,
-    agent_key: str,
-    names: Sequence[str],
-    seconds: float,
-    *,
-    plan: ServerPlan,
-) -> None:
-    def problems() -> list[str]:
-        api.create_bootstrap_token(agent_key)
-        return api.join_problems(names)
-
-    def pods() -> list[str]:
-        return [pod for name in names for pod in draining.unready_pods(api, name)]
-
-    left = wait_for_first_boot(
-        hetzner,
-        api,
-        names if plan.is_cluster_discarded else plan.new,
-        problems,
-        seconds=seconds,
-        is_new_cluster=not plan.joined,
-        report=_log_progress,
-    )
-    if left:
-        raise NodeError(
-            f"timed out waiting for nodes to join the cluster: {'; '.join(left)}",
-            _how_to_retry(api, names, plan),
-        )
-    wait_until(pods, TRAEFIK_SECONDS, _log_progress)
-
-
-def _how_to_retry(api: Cluster, names: Sequence[str], plan: ServerPlan) -> str:
-    if plan.is_cluster_discarded:
-        return advice_after_timeout(suggest.ops("rebuild", allow_danger=True))
-    if not plan.joined:  # `ops nodes` needs a cluster that has been up.
-        return advice_after_timeout(suggest.ops("rebuild --new-keys"))
-    try:
-        nodes = api.nodes()
-    except UnreachableError as error:  # The new servers may be healthy.
-        return error.fix
-    failed = [name for name in names if name not in nodes or nodes[name].problem]
-    commands = [suggest.ops("nodes replace", name) for name in failed]
-    commands.append(suggest.ops("rebuild" if plan.replaces_lost else "repair"))
-    return advice_after_timeout(" && ".join(commands))

@@ -11,6 +11,7 @@ server performs the steps in between.
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 import pulumi
 from hcloud.servers import Server
@@ -64,22 +65,16 @@ def is_in_service(node: Node | None, server: Server | None) -> bool:
     return bool(node and node.ready and not node.leaving and not is_off)
 
 
+@dataclass
 class NodeRemoval:
     """Removes one node at a time from the cluster. `running` has those at the start of the run."""
 
-    def __init__(
-        self,
-        cluster: ClusterSettings,
-        hetzner: Hetzner,
-        api: pulumi.Output[Cluster],
-        running: pulumi.Output[Mapping[str, Node]],
-    ) -> None:
-        self._cluster = cluster
-        self._hetzner = hetzner
-        self._api = api
-        self._running = running
-        self._one_at_a_time = asyncio.Lock()
-        self._removed: set[str] = set()
+    cluster: ClusterSettings
+    hetzner: Hetzner
+    api: pulumi.Output[Cluster]
+    running: pulumi.Output[Mapping[str, Node]]
+    _one_at_a_time: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _removed: set[str] = field(default_factory=set)
 
     def hooks(self) -> pulumi.ResourceHookBinding:
         options = pulumi.ResourceHookOptions(on_dry_run=True)
@@ -88,7 +83,7 @@ class NodeRemoval:
 
     async def _leave(self, server: pulumi.ResourceHookArgs) -> None:
         name = server.name
-        if name in [node.name for node in self._cluster.nodes]:
+        if name in [node.name for node in self.cluster.nodes]:
             raise NodeError(
                 f"server {name} cannot be deleted or replaced by Pulumi while it is listed in "
                 "honeydue:cluster.nodes\n"
@@ -97,9 +92,9 @@ class NodeRemoval:
             )
         async with self._one_at_a_time:
             if pulumi.runtime.is_dry_run():
-                self._check_quorum(name, await peek(self._running) or {})
+                self._check_quorum(name, await peek(self.running) or {})
             else:
-                cluster = await peek(self._api)
+                cluster = await peek(self.api)
                 assert cluster  # Its keys and addresses are unknown only in a preview.
                 await asyncio.to_thread(self._drain_and_remove, name, cluster)
             self._removed.add(name)
@@ -108,7 +103,7 @@ class NodeRemoval:
         """Fail the preview if etcd would lose quorum. New managers count, as they join first."""
         new = {
             node.name: Node(node.name, manager=True, ready=True, problem="")
-            for node in self._cluster.managers
+            for node in self.cluster.managers
         }
         remaining = {
             other: node for other, node in {**new, **nodes}.items() if other not in self._removed
@@ -122,9 +117,9 @@ class NodeRemoval:
 
         reason = "Saved by the removal of a node."
         with Recording(cluster, pulumi.get_stack(), [name], reason, pulumi.log.warn):
-            remove_node(cluster, self._hetzner, name, say)
-        if server := self._hetzner.server(name):
-            self._hetzner.protect(server, on=False)
+            remove_node(cluster, self.hetzner, name, say)
+        if server := self.hetzner.server(name):
+            self.hetzner.protect(server, on=False)
         for family in ("ipv4", "ipv6"):
-            if address := self._hetzner.primary_ip(f"{name}-{family}"):
-                self._hetzner.protect(address, on=False)
+            if address := self.hetzner.primary_ip(f"{name}-{family}"):
+                self.hetzner.protect(address, on=False)

@@ -10,9 +10,10 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.clients.registry import Credentials
+from honeydue.clients.registry import read_only_credentials
 from honeydue.config import versions
-from honeydue.config.models.cluster import ClusterSettings, NodeSettings
+from honeydue.config.models.cluster import NodeSettings
+from honeydue.config.models.settings import Settings
 from honeydue.production.hetzner.addresses import NodeAddress
 from honeydue.production.hetzner.network import Network
 from honeydue.production.k3s import cloud_init
@@ -22,9 +23,7 @@ from honeydue.production.k3s.releases import K3s
 
 @dataclass(frozen=True, kw_only=True)
 class ServersArgs:
-    cluster: ClusterSettings
-    k3s: K3s
-    labels: dict[str, str]
+    settings: Settings
     network: Network
     firewall_id: pulumi.Input[int]
     addresses: Sequence[NodeAddress]
@@ -33,9 +32,6 @@ class ServersArgs:
     """If True, the bootstrap node joins the existing cluster instead of initializing a new one."""
     managers: pulumi.Input[Mapping[str, IPv4Address]]
     """The private IP of each control plane node that a new node can join through, by name."""
-    registry: Credentials | None
-    ssh_public_key: str
-    protect: bool
     after: pulumi.Output[list[pulumi.Resource]]
     """No server is created until this output resolves."""
     skipped: Collection[str]
@@ -49,18 +45,16 @@ class Servers(pulumi.ComponentResource):
     by_name: dict[str, hcloud.Server]
     """The servers by node name, in the order of honeydue:cluster.nodes."""
 
-    def __init__(
-        self, name: str, args: ServersArgs, opts: pulumi.ResourceOptions | None = None
-    ) -> None:
+    def __init__(self, name: str, args: ServersArgs, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:hetzner:Servers", name, None, opts)
         child = pulumi.ResourceOptions(parent=self)
-        cluster = args.cluster
+        cluster = args.settings.cluster
         groups = {
             suffix: hcloud.PlacementGroup(
                 f"{name}-spread{suffix}",
                 name=f"{cluster.name}{suffix}",
                 type="spread",  # Each node runs on a different physical host.
-                labels=args.labels,
+                labels=args.settings.labels,
                 opts=child,
             )
             for suffix in sorted({_group(node) for node in cluster.nodes})
@@ -69,8 +63,8 @@ class Servers(pulumi.ComponentResource):
         key = hcloud.SshKey(
             f"{name}-operator",
             name=key_name,
-            public_key=args.ssh_public_key,
-            labels=args.labels,
+            public_key=args.settings.operator.ssh_public_key,
+            labels=args.settings.labels,
             opts=pulumi.ResourceOptions(
                 parent=self,
                 # Names are unique, so the old key must be deleted first. The provider does this by
@@ -91,7 +85,7 @@ class Servers(pulumi.ComponentResource):
                 server_type=cluster.server_type_of(node),
                 image=versions.NODE_IMAGE,
                 location=cluster.location_of(node),
-                labels={**args.labels, "role": node.role},
+                labels={**args.settings.labels, "role": node.role},
                 # Without a key Hetzner mails a root password. Pass its name, not its id: replacing
                 # the key would otherwise replace all servers, because Pulumi ignores
                 # `ignore_changes` there (step_generator.go, calculateDependentReplacements).
@@ -116,8 +110,8 @@ class Servers(pulumi.ComponentResource):
                     )
                 ],
                 # Protection is disabled once the node has left the cluster (leave_cluster.py).
-                delete_protection=args.protect,
-                rebuild_protection=args.protect,
+                delete_protection=args.settings.protect,
+                rebuild_protection=args.settings.protect,
                 # A dead node never shuts down. etcd and pods must survive a power cut anyway.
                 shutdown_before_deletion=False,
                 opts=pulumi.ResourceOptions(
@@ -150,7 +144,7 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
     It includes only this node's public addresses. If it included those of all nodes, replacing one
     address would make Pulumi replace every server.
     """
-    cluster, pki, agent = args.cluster, args.pki, node.role == "agent"
+    cluster, pki, agent = args.settings.cluster, args.pki, node.role == "agent"
     private = {other.name: cluster.private_ip(other) for other in cluster.managers}
     inputs = pulumi.Output.all(
         files={"server-ca.crt": pki.server_ca} if agent else dict(pki.files),
@@ -165,7 +159,7 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
     def boot(known: dict[str, Any]) -> cloud_init.NodeBoot:
         return cloud_init.NodeBoot(
             name=node.name,
-            k3s=args.k3s,
+            k3s=K3s.read(args.settings.k3s),
             agent=agent,
             bootstrap=node == cluster.bootstrap_node and not known["cluster_exists"],
             private_ip=cluster.private_ip(node),
@@ -176,8 +170,8 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
             tls_files=known["files"],
             token=known["token"],
             node_password=node_password(known["password"], node.name),
-            registry=args.registry,
-            ssh_public_key=args.ssh_public_key,
+            registry=read_only_credentials(args.settings),
+            ssh_public_key=args.settings.operator.ssh_public_key,
         )
 
     return pulumi.Output.secret(inputs.apply(lambda known: cloud_init.render(boot(known))))

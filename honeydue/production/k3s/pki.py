@@ -68,34 +68,8 @@ def node_password(password: str, node: str) -> str:
     return hmac.digest(password.encode(), f"honeydue {node}".encode(), "sha256").hex()
 
 
-def client_certificate(
-    name: str,
-    *,
-    user: str,
-    group: pulumi.Input[str],
-    key: tls.PrivateKey,
-    ca_key: pulumi.Input[str],
-    ca: pulumi.Input[str],
-    hours: int,
-    opts: pulumi.ResourceOptions,
-) -> pulumi.Output[str]:
-    """Return a PEM client certificate that authenticates a user and group to the API server."""
-    request = tls.CertRequest(
-        f"{name}-request",
-        private_key_pem=key.private_key_pem,
-        subject=tls.CertRequestSubjectArgs(common_name=user, organization=group),
-        opts=opts,
-    )
-    return tls.LocallySignedCert(
-        name,
-        cert_request_pem=request.cert_request_pem,
-        ca_private_key_pem=ca_key,
-        ca_cert_pem=ca,
-        allowed_uses=["digital_signature", "key_encipherment", "client_auth"],
-        validity_period_hours=hours,
-        early_renewal_hours=0,
-        opts=opts,
-    ).cert_pem
+def ecdsa_key(name: str, opts: pulumi.ResourceOptions) -> tls.PrivateKey:
+    return tls.PrivateKey(f"{name}-key", algorithm="ECDSA", ecdsa_curve="P256", opts=opts)
 
 
 class Pki(pulumi.ComponentResource):
@@ -113,9 +87,7 @@ class Pki(pulumi.ComponentResource):
     """The bootstrap token part of `agent_token`, which must be registered in the cluster."""
     agent_token: pulumi.Output[str]
 
-    def __init__(
-        self, name: str, *, protect: bool, opts: pulumi.ResourceOptions | None = None
-    ) -> None:
+    def __init__(self, name: str, *, protect: bool, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:k3s:Pki", name, None, opts)
         self._name = name
         # Losing these keys would make the cluster inaccessible and its snapshots unreadable.
@@ -130,9 +102,13 @@ class Pki(pulumi.ComponentResource):
         files["service.key"] = pulumi.Output.secret(service.private_key_pem)
         self.files = files
         self.server_ca = files["server-ca.crt"]
-        self.admin_key, self.admin_certificate = self._admin(
-            files["client-ca.key"], files["client-ca.crt"]
+        # Only Pulumi and `ops` are in `system:masters`. People get certificates of their own.
+        key = ecdsa_key(f"{name}-admin", self._child)
+        self.admin_key = pulumi.Output.secret(key.private_key_pem)
+        admin = tls.CertRequestSubjectArgs(
+            common_name="system:admin", organization="system:masters"
         )
+        self.admin_certificate = self.sign(f"{name}-admin", admin, key, TEN_YEARS, self._child)
         # Alphanumeric, because it is embedded in a token and in YAML.
         password = random.RandomPassword(
             f"{name}-token-password", length=48, special=False, opts=self._child
@@ -147,10 +123,33 @@ class Pki(pulumi.ComponentResource):
         )
         self.register_outputs({"serverCa": self.server_ca})
 
+    def sign(
+        self,
+        name: str,
+        subject: tls.CertRequestSubjectArgs,
+        key: tls.PrivateKey,
+        hours: int,
+        opts: pulumi.ResourceOptions,
+    ) -> pulumi.Output[str]:
+        """Return a PEM certificate for a user (`common_name`) in a group (`organization`)."""
+        request = tls.CertRequest(
+            f"{name}-request", private_key_pem=key.private_key_pem, subject=subject, opts=opts
+        )
+        return tls.LocallySignedCert(
+            name,
+            cert_request_pem=request.cert_request_pem,
+            ca_private_key_pem=self.files["client-ca.key"],
+            ca_cert_pem=self.files["client-ca.crt"],
+            allowed_uses=["digital_signature", "key_encipherment", "client_auth"],
+            validity_period_hours=hours,
+            early_renewal_hours=0,
+            opts=opts,
+        ).cert_pem
+
     def _create_ca(self, path: str) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
         """Create a CA, and return its key and self-signed certificate as PEM."""
         name = f"{self._name}-{path.replace('/', '-')}"
-        key = tls.PrivateKey(f"{name}-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child)
+        key = ecdsa_key(name, self._child)
         certificate = tls.SelfSignedCert(
             name,
             private_key_pem=key.private_key_pem,
@@ -163,22 +162,3 @@ class Pki(pulumi.ComponentResource):
             opts=self._child,
         )
         return pulumi.Output.secret(key.private_key_pem), certificate.cert_pem
-
-    def _admin(
-        self, ca_key: pulumi.Output[str], ca: pulumi.Output[str]
-    ) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
-        """Create the `system:masters` key and certificate, which only Pulumi and `ops` use."""
-        key = tls.PrivateKey(
-            f"{self._name}-admin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child
-        )
-        certificate = client_certificate(
-            f"{self._name}-admin",
-            user="system:admin",
-            group="system:masters",
-            key=key,
-            ca_key=ca_key,
-            ca=ca,
-            hours=TEN_YEARS,
-            opts=self._child,
-        )
-        return pulumi.Output.secret(key.private_key_pem), certificate

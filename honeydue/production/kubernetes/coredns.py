@@ -17,7 +17,7 @@ class CoreDns(pulumi.ComponentResource):
     patches survive (k3s-io/k3s, issue 1606).
     """
 
-    def __init__(self, name: str, nodes: int, opts: pulumi.ResourceOptions | None = None) -> None:
+    def __init__(self, name: str, nodes: int, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:kubernetes:CoreDns", name, None, opts)
         spec: apps.DeploymentSpecPatchArgsDict = {"replicas": nodes}
         if nodes > 1:

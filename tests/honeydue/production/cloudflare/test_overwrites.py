@@ -16,7 +16,7 @@ def test_a_stack_that_does_not_manage_the_zone_changes_none_of_its_settings() ->
     settings = sample.settings(sample.config("dns.manageZone", False))
 
     def program() -> None:
-        zone = Zone("edge", settings)
+        zone = Zone("edge", settings, pulumi.ResourceOptions())
         zone.set_ssl(after=zone)
 
     assert recording.record(program).all("ZoneSetting") == []

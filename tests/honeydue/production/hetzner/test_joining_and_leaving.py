@@ -323,11 +323,10 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
 
 def wait(fake_cluster: FakeCluster, state: State = EMPTY) -> None:
     plan = plan_servers(sample.settings().cluster, state)
-    asyncio.run(
-        join_cluster.wait(
-            client(), project(), {name: name for name in NODES}, fake_cluster, "a.0", plan=plan
-        )
+    joining = join_cluster.Joining(
+        client(), plan, {name: name for name in NODES}, fake_cluster, "a.0"
     )
+    asyncio.run(joining.wait(project()))
 
 
 @pytest.mark.gate

@@ -125,7 +125,7 @@ def up(
             running=known(production.cluster.nodes()),
             cloudflare_cidrs=["173.245.48.0/20"],
         )
-        Nodes("nodes", args)
+        Nodes("nodes", args, pulumi.ResourceOptions())
 
     def outputs(resource: Recorded) -> Mapping[str, Any]:
         return {"id": production.ids[resource.name]} if resource.name in NODES else {}

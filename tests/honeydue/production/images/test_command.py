@@ -6,6 +6,7 @@ import json
 import subprocess
 from typing import Any
 
+import pulumi
 import pytest
 
 from honeydue.config.models.images import Digests
@@ -30,7 +31,9 @@ def settings(workspace: Workspace) -> Settings:
 
 def declare(settings: Settings, known: Digests, **options: Any) -> Recorded:
     args = ImagesArgs(settings=settings, known=known, **options)
-    return record(lambda: Images("release", args), outputs=vendor).one("Command")
+    return record(lambda: Images("release", args, pulumi.ResourceOptions()), outputs=vendor).one(
+        "Command"
+    )
 
 
 def run(workspace: Workspace, command: Recorded) -> subprocess.CompletedProcess[str]:
@@ -88,7 +91,9 @@ def test_the_command_that_pulumis_error_quotes_is_short(settings: Settings) -> N
 
 def test_the_build_of_another_repository_does_not_start_after_a_failed_one() -> None:
     args = ImagesArgs(settings=sample.settings(sample.GROWN), known={})
-    first, second = record(lambda: Images("release", args), outputs=vendor).all("Command")
+    first, second = record(
+        lambda: Images("release", args, pulumi.ResourceOptions()), outputs=vendor
+    ).all("Command")
     assert first.urn in second.depends_on
 
 
