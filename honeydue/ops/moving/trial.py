@@ -10,18 +10,15 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from lightkube.models.networking_v1 import HTTPIngressPath
-from lightkube.resources.networking_v1 import Ingress
-
 from honeydue.clients.kubernetes.client import APPLY, NAMESPACE, Kubernetes
-from honeydue.clients.kubernetes.objects import annotation, filled
+from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.models.settings import Settings
 from honeydue.diagnostics.url_checks import checks_of
 from honeydue.diagnostics.urls import UrlResult
 from honeydue.errors import OpsError
 from honeydue.health.urls import OWN_REQUEST
 from honeydue.local.waiting import no_report
-from honeydue.production.application.traefik_middlewares import ANNOTATION
+from honeydue.ops.moving import inventory
 from honeydue.production.cloudflare.move_records import parked
 from honeydue.release.verification import smoke_test
 
@@ -56,12 +53,14 @@ def run(cluster: Kubernetes, settings: Settings) -> list[UrlResult]:
 def _objects(cluster: Kubernetes, settings: Settings, mark: str) -> Iterator[tuple[str, str, Any]]:
     """Yield a copy of each Ingress for the standby name, which gives the pod the real name."""
     routes = []
-    for number, (ingress, host, path) in enumerate(_paths(cluster)):
+    for number, (references, host, path) in enumerate(inventory.ingress_paths(cluster)):
+        if host == "*":
+            continue
         name, headers = f"{_NAME}-{number}", {"Host": host, "X-Forwarded-Host": host}
         yield "Middleware", name, {"headers": {"customRequestHeaders": headers}}
         own = [
             reference.removeprefix(f"{NAMESPACE}-").removesuffix("@kubernetescrd")
-            for reference in annotation(ingress, ANNOTATION).replace(",", " ").split()
+            for reference in references
         ]
         match = f"Host(`{parked('new', host, settings.dns.zone)}`) && PathPrefix(`{path.path}`)"
         service = filled(path.backend.service)
@@ -76,11 +75,3 @@ def _objects(cluster: Kubernetes, settings: Settings, mark: str) -> Iterator[tup
         )
     entry_point = "web" if settings.dns.ssl == "flexible" else "websecure"
     yield "IngressRoute", _NAME, {"entryPoints": [entry_point], "routes": routes}
-
-
-def _paths(cluster: Kubernetes) -> Iterator[tuple[Ingress, str, HTTPIngressPath]]:
-    for ingress in cluster.all(Ingress):
-        for rule in filled(ingress.spec).rules or ():
-            if rule.host and rule.http:
-                for path in rule.http.paths:
-                    yield ingress, rule.host, path
