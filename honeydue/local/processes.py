@@ -41,10 +41,7 @@ def started(
     """Run a tool until the `with` block exits. `streams` sets `stdin`, `stdout` and `stderr`."""
     command = [tool, *arguments]
     with subprocess.Popen(
-        command,
-        executable=require(tool),
-        env=environment(tool, **variables),
-        **streams,
+        command, executable=require(tool), env=environment(tool, **variables), **streams
     ) as process:
         try:
             yield process

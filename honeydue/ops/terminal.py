@@ -198,10 +198,8 @@ def ask(question: str, check: Check, default: str = "", *, hidden: bool = False)
         except ValueError as error:
             print(f"  Invalid value: it {error}.")
         except EOFError:
-            raise OpsError(
-                f"the input ended at this prompt: {question.splitlines()[0]}",
-                "rerun the command; your earlier answers are saved",
-            ) from None
+            what = f"the input ended at this prompt: {question.splitlines()[0]}"
+            raise OpsError(what, "rerun the command; your earlier answers are saved") from None
 
 
 def choose(question: str, options: Collection[str], preferred: str = "") -> str:

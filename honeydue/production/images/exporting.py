@@ -29,10 +29,8 @@ def export(app: str, release: str, folder: Path) -> Path:
         opened.extractall(context)
         members = opened.getmembers()
     if len(members) != len(list(context.rglob("*"))):
-        raise BuildError(
-            "some names of files or folders in the commit collide on this file system",
-            "rename one of two that differ only in case, and deploy that commit",
-        )
+        what = "some names of files or folders in the commit collide on this file system"
+        raise BuildError(what, "rename one of two that differ only in case, and deploy that commit")
     for member in members:
         if member.isfile() and member.size < LFS_POINTER_BYTES:
             fetch_from_lfs(app, member.name, context / member.name)

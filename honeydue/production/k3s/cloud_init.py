@@ -262,10 +262,7 @@ AUDIT_POLICY: Final[Mapping[str, Any]] = {
         {"level": "None", "nonResourceURLs": ["/healthz*", "/livez*", "/readyz*", "/version"]},
         {"level": "None", "users": list(_COMPONENTS), "verbs": ["get", "list", "watch"]},
         {"level": "None", "userGroups": list(_COMPONENT_GROUPS), "verbs": ["get", "list", "watch"]},
-        {
-            "level": "None",
-            "resources": [{"group": "coordination.k8s.io", "resources": ["leases"]}],
-        },
+        {"level": "None", "resources": [{"group": "coordination.k8s.io", "resources": ["leases"]}]},
         {"level": "None", "resources": [{"group": "", "resources": ["events"]}]},
         {
             "level": "Metadata",

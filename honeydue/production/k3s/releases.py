@@ -89,10 +89,8 @@ def check_step(running: Collection[str], wanted: str) -> None:
         raise too_old(wanted, suggest.ops(f"nodes upgrade v1.{minor(wanted)}"))
     else:
         return
-    raise NodeError(
-        f"K3s {wanted} is {why}, which the cluster runs: upgrade one minor version at a time",
-        suggest.ops(f"nodes upgrade v1.{allowed}"),
-    )
+    what = f"K3s {wanted} is {why}, which the cluster runs: upgrade one minor version at a time"
+    raise NodeError(what, suggest.ops(f"nodes upgrade v1.{allowed}"))
 
 
 def end_of_life_warning(version: str, today: date | None = None) -> str:

@@ -122,10 +122,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
 
 def dynamic_configuration(*, origin_pull: bool = True) -> dict[str, str]:
     """Return the files by name. With `origin_pull`, port 443 requires Cloudflare's certificate."""
-    only_cloudflare = {
-        "caFiles": [ORIGIN_PULL_CA],
-        "clientAuthType": "RequireAndVerifyClientCert",
-    }
+    only_cloudflare = {"caFiles": [ORIGIN_PULL_CA], "clientAuthType": "RequireAndVerifyClientCert"}
     default = {"clientAuth": only_cloudflare} if origin_pull else {"minVersion": "VersionTLS12"}
     options = {"tls": {"options": {"default": default}}}
     return {"config.yml": yaml.safe_dump(options)}

@@ -49,7 +49,5 @@ def _is_rejected(setting: str, is_allowed: bool | None) -> bool:
 
 def _rejection(credentials: registry.Credentials, setting: str, purpose: str) -> OpsError:
     command = suggest.pulumi("config set --secret --path", setting)
-    return OpsError(
-        f"{credentials.server} rejects {setting}",
-        f"set a token with which {credentials.username} may {purpose}: {command}",
-    )
+    what = f"{credentials.server} rejects {setting}"
+    return OpsError(what, f"set a token with which {credentials.username} may {purpose}: {command}")

@@ -183,10 +183,7 @@ def redis_deployment(
         # The new pod is ready, and so has every key, before the old one terminates.
         "strategy": manifests.strategy(singleton=False),
         "template": {
-            "metadata": {
-                "labels": pod_labels,
-                "annotations": {DEFAULT_CONTAINER: REDIS.name},
-            },
+            "metadata": {"labels": pod_labels, "annotations": {DEFAULT_CONTAINER: REDIS.name}},
             "spec": {
                 **_placement(is_standby=is_standby),
                 "automount_service_account_token": False,
