@@ -15,11 +15,7 @@ def content_hash(data: Mapping[str, str]) -> str:
 
 
 def keyed_hash(data: Mapping[str, str], key: str) -> str:
-    """Return a hash like `content_hash`, but computed as HMAC-SHA256 with a secret key.
-
-    Anyone who can list pods can read a Secret's name. A plain hash in that name would allow offline
-    guessing of weak passwords. A keyed hash reveals only that the content changed.
-    """
+    """Return an HMAC like `content_hash`. With a plain hash, a Secret's name allows guessing it."""
     if not key:
         raise ValueError("keyed_hash requires a key: a plain hash would allow guessing the secrets")
     return hmac.new(key.encode(), _canonical(data), hashlib.sha256).hexdigest()[:DIGITS]

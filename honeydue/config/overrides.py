@@ -1,7 +1,4 @@
-"""Environment variables that redirect requests to fake vendor APIs.
-
-They are meant for the rehearsal, a local simulation of production, and are rejected elsewhere.
-"""
+"""The variables that redirect requests to the rehearsal's fake vendors. Others refuse them."""
 
 import os
 from typing import Final

@@ -47,10 +47,9 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
 
 
 def keeps_restarting(pod: Json, now: datetime) -> bool:
-    """Return True if the pod's containers have exited at least three times and are not stable.
+    """Return True if the pod's containers have exited at least three times, and are not stable.
 
-    A running container is stable once it has outlasted its previous run by two minutes, or if that
-    run lasted at least an hour.
+    One is stable once it has outlasted its previous run by two minutes, or if that lasted an hour.
     """
     for status in _containers(pod):
         last = _last_exit(status)

@@ -82,11 +82,9 @@ def warn(text: str) -> None:
 
 @contextmanager
 def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
-    """Show what the command is waiting for. Inside the block, print only with `say`.
+    """Show a spinner, and yield a function that updates its text. In the block, use only `say`.
 
-    On a terminal, show a spinner, and yield a function that updates the spinner's text. If stdout
-    is not a terminal, print `what` once after QUIET_SECONDS, unless the block has exited or called
-    the yielded function by then.
+    Without a terminal, print `what` after QUIET_SECONDS, unless that function was called by then.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
         with hiding_waits(), _after(QUIET_SECONDS, partial(print_line, f"{what} …")) as timer:

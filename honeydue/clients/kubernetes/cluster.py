@@ -215,11 +215,7 @@ class Cluster(Kubernetes):
 
 @cache
 def shared_client(kubeconfig: str) -> Cluster:
-    """Return this process's client for a kubeconfig.
-
-    A new connection costs two extra round trips, and finding an unreachable manager takes a
-    timeout. With one client, `ops` and the program pay for each only once.
-    """
+    """Let `ops` and the program share their connections, and the search for a working manager."""
     return Cluster(kubeconfig)
 
 

@@ -75,12 +75,9 @@ def terminate_traefik(cluster: Cluster, name: str, report: Report = no_report) -
 
 
 def _hand_over(cluster: Cluster, name: str, report: Report) -> None:
-    """Move pods such as Redis off the node with a rolling restart, so that they keep data.
+    """Move the HANDS_OVER pods by a rollout, which starts the new pod first, unlike an eviction.
 
-    These pods, labeled HANDS_OVER, copy their data to their replacement before they exit.
-
-    Unlike an eviction, a rollout starts the new pod before it stops the old one. In a
-    single-node cluster the pod is kept, so that it still has its volume after a reboot.
+    In a single-node cluster the pod is kept, so that it still has its volume after a reboot.
     """
     if len(cluster.all(core_v1.Node)) == 1:
         return

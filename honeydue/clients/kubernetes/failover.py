@@ -28,8 +28,7 @@ _RETRY_SECONDS: Final = 3
 class Connections(httpx2.BaseTransport):
     """A connection pool that is replaced when one of its connections breaks.
 
-    After a change of network or a server's reset, all idle connections are dead without being
-    closed. Each would otherwise fail one request.
+    After a change of network or a server's reset, each idle one would otherwise fail a request.
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:
@@ -163,21 +162,16 @@ def _for_server(server: str, request: httpx2.Request) -> httpx2.Request:
 
 
 def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
-    """Return False if the request should be retried on another Kubernetes API server.
-
-    An API server that cannot reach etcd responds with 429. For an eviction, however, 429 means that
-    a PodDisruptionBudget does not allow it yet.
-    """
+    """A 429 means that etcd is unreachable, unless a PodDisruptionBudget delays an eviction."""
     if response.status_code == 429:
         return request.url.path.endswith("/eviction")
     return not response.is_server_error
 
 
 def message_in(body: str) -> str:
-    """Return the message of an API server's error, or "" if the body has none.
+    """Return the message of an API server's error, or "".
 
-    The message may come from an admission webhook. It is joined into one line, so that it cannot
-    forge a `fix:` line, which this project's errors use to suggest a command to the operator.
+    It may come from an admission webhook, so it gets one line, and cannot forge a `fix:`.
     """
     try:
         return " ".join(str(json.loads(body)["message"]).split())

@@ -50,10 +50,9 @@ def pre_deploy_jobs(cluster: Kubernetes) -> list[Job]:
 
 
 def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None:
-    """Wait until no `preDeploy` Job is running.
+    """Wait without a timeout, because only the operator may abort a migration.
 
-    There is no timeout, because only the operator may abort a migration. A Job whose command has
-    not started, for example because its image is missing, is deleted so that it cannot start later.
+    A Job whose command has not started is deleted, so that it cannot start later.
     """
 
     def running() -> list[str]:

@@ -42,10 +42,9 @@ class Node:
 
 
 def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
-    """Return why etcd would lose quorum without this node, or "" if it is safe to take down.
+    """Return why etcd would lose quorum without this node, or "".
 
-    `leaves` means that the node is removed from etcd permanently. Otherwise it only restarts, and
-    counts as a failed member while it is down.
+    If it `leaves`, it is removed for good. Otherwise it counts as a failed member while it is down.
     """
     if name not in nodes or not nodes[name].manager:
         return ""
@@ -61,11 +60,9 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
 
 
 def _problem(node: core_v1.Node, readyz: Response | None) -> str:
-    """Return why the node is unhealthy, or "".
+    """Return why the node is unhealthy, or "". A manager also needs its `readyz`.
 
-    For a control plane node, `readyz` is the /readyz response of its own API server. The Node's
-    status is not enough: Kubernetes takes 40 seconds to notice that a node is down, and never
-    notices that the node has stopped participating in the etcd quorum.
+    Kubernetes notices a dead node only after 40 seconds, and never one that has left etcd's quorum.
     """
     if readyz is not None:
         if failed := re.findall(r"^\[-\](\S+)", readyz.text, re.MULTILINE):

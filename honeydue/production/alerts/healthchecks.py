@@ -60,10 +60,9 @@ class Alert:
     def pings(
         self, problems: Sequence[Finding], hidden: Collection[str] = ()
     ) -> list[tuple[bool, str]]:
-        """Record the current problems, and return the pings to send to Healthchecks.
+        """Record the problems, and return each ping to send: whether it is a success, and its text.
 
-        Each ping is a pair: whether it reports success, and its message. `hidden` has the
-        subjects that could not be measured, which never resolves an alert.
+        `hidden` has the subjects that could not be measured, which never resolves an alert.
         """
         self.recent.append({problem.about for problem in problems})
         counts = Counter(chain(*self.recent))

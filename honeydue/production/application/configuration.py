@@ -19,16 +19,10 @@ from honeydue.production.kubernetes.namespace import Namespace
 
 
 class Configuration(pulumi.ComponentResource):
-    """The services' ConfigMaps and Secrets, and the image pull secret.
+    """The services' immutable ConfigMaps and Secrets, and the image pull secret.
 
-    The services' objects are immutable, and their names end in a content hash, as in
-    `honeydue-config-<service>-<hash>`. Changing a value creates a new object and triggers a
-    rollout, so `kubectl rollout restart` is never needed.
-
-    Services that receive all secrets share one Secret. A service that lists the secrets it needs
-    gets its own Secret, so that changes to other secrets do not restart the service.
-
-    `generated` has the secrets that the stack generates: the Redis password and URL.
+    Services with all secrets share one Secret. Any other gets its own, so that other secrets do not
+    restart it. `generated` has Redis's password and URL.
     """
 
     def __init__(

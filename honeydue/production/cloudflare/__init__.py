@@ -1,5 +1,1 @@
-"""The Cloudflare infrastructure.
-
-Most modules named after a noun declare resources. Modules named after a verb query Cloudflare while
-Pulumi runs.
-"""
+"""Cloudflare. A module named after a noun declares resources, and one after a verb queries."""

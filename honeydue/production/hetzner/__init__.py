@@ -1,5 +1,1 @@
-"""The Hetzner infrastructure.
-
-Most modules named after a noun declare resources. Modules named after a verb query or change
-Hetzner or the cluster while Pulumi runs.
-"""
+"""Hetzner. A module named after a noun declares resources, and one after a verb acts at once."""

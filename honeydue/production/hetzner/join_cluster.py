@@ -118,11 +118,9 @@ def _log_progress(line: str) -> None:
 def refuse_undrained_deletion(
     cluster: ClusterSettings, servers: Mapping[str, Server], nodes: Mapping[str, Node]
 ) -> None:
-    """Raise NodeError if Pulumi would delete a server without draining its Kubernetes node.
+    """Raise NodeError for a node without the hook that drains it, which needs `protect`.
 
-    A Pulumi hook drains the node before the deletion, but servers have that hook only if
-    `honeydue:protect` is true. If the cluster is unreachable, `nodes` is empty and every server is
-    assumed to be a node.
+    If the cluster is unreachable, `nodes` is empty, and every server is assumed to be a node.
     """
     configured = [node.name for node in cluster.nodes]
     for name, server in servers.items():

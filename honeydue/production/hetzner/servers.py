@@ -129,20 +129,15 @@ class Servers(pulumi.ComponentResource):
 
 
 def _group(node: NodeSettings) -> str:
-    """Return the name suffix of the node's placement group.
-
-    A group holds at most ten servers, so nodes are grouped by the number that ends their name: 1 to
-    10, 11 to 20, and so on. That number never changes, so a node always stays in the same group.
-    """
+    """Return the suffix of the node's placement group. Each holds ten, by their fixed numbers."""
     group = (node.number - 1) // 10 + 1
     return f"-{group}" if group > 1 else ""
 
 
 def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> pulumi.Output[str]:
-    """Return the node's cloud-init user data, as a secret because it contains the cluster's keys.
+    """Return the node's user data, as a secret because it has the cluster's keys.
 
-    It includes only this node's public addresses. If it included those of all nodes, replacing one
-    address would make Pulumi replace every server.
+    It has only this node's public addresses, so that a new one replaces no other server.
     """
     cluster, pki, agent = args.settings.cluster, args.pki, node.role == "agent"
     private = {other.name: cluster.private_ip(other) for other in cluster.managers}

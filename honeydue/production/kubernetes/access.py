@@ -74,12 +74,9 @@ class Access:
 
 
 async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi.Output[str]]:
-    """Return the managers (control plane nodes) whose IP address Pulumi already knows.
+    """Return the managers whose address Pulumi knows, or all if it knows none.
 
-    If no address is known yet, as in the first preview, return all managers.
-
-    One unknown address would make the whole kubeconfig unknown, and the preview would show every
-    Kubernetes object as possibly changed.
+    One unknown address would make a preview show every Kubernetes object as possibly changed.
     """
     known = {name: ipv4 for name, ipv4 in managers.items() if await is_known(ipv4)}
     return known or dict(managers)

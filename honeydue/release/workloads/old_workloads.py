@@ -42,11 +42,9 @@ _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
 
 
 def predecessors(cluster: Cluster, service: Service, declared: Services) -> list[str]:
-    """Return the names of the workloads that may be `service` under a previous name.
+    """Return the workloads that may be `service` under a previous name, unless it already runs.
 
-    A scheduled or single-instance service must not run under both names at once. The config does
-    not record renames, so every workload of the same kind that this deploy removes or scales to
-    zero is a candidate. There are none if `service` already runs under its current name.
+    The config records no rename, so each of its kind that this deploy removes or stops counts.
     """
     if service.schedule:
         cron_jobs = filter(is_a_service, cluster.all(CronJob, labels=OURS))
@@ -84,12 +82,7 @@ def stop_predecessors(
 def retire(
     cluster: Cluster, removed: Sequence[Manifest], old_services: Services, report: Report
 ) -> None:
-    """Shut down removed workloads before Pulumi deletes the objects that their pods need.
-
-    `removed` holds the Kubernetes objects that Pulumi will delete, which may include Services and
-    NetworkPolicies. Suspend the CronJobs in that list, wait for Job pods and terminating pods to
-    exit, then stop the Deployments in the list. Raises OpsError.
-    """
+    """Stop the `removed` workloads before Pulumi deletes what their pods need. Raises OpsError."""
     removed = [item for item in removed if item.get("metadata", {}).get("namespace") == NAMESPACE]
     if not any(item["kind"] in _USED_BY_PODS for item in removed):
         return
