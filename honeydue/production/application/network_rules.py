@@ -50,12 +50,10 @@ _SHARED: Final = "policies"
 
 
 def flannel_addresses() -> list[str]:
-    """Return every possible address of a node's flannel interface: `x.y.z.0/32` of each pod /24.
+    """Return the address that a node's flannel interface can have: `x.y.z.0/32` of each pod /24.
 
-    Traefik uses hostNetwork. Its packets to a pod on another node have the flannel interface's
-    source address, not the node's private IP (see kube-router issue 332). A replacement node gets
-    the next free subnet, so listing only the current nodes is not enough. No pod is assigned the
-    first address of a subnet, so the list matches only nodes.
+    Traefik's packets to a pod on another node come from there (kube-router issue 332). All are
+    listed, because a replacement node gets the next free subnet. No pod gets such an address.
     """
     return [f"{subnet.network_address}/32" for subnet in networks.PODS.subnets(new_prefix=24)]
 

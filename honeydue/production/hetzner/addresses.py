@@ -1,8 +1,6 @@
-"""One public IPv4 and one IPv6 address per node, managed separately from the servers.
+"""One public IPv4 and one IPv6 address for each node, which outlive its server.
 
-The addresses outlive the servers, so DNS records, third-party allowlists, certificates and the
-kubeconfig stay valid even if every node is lost. For the same reason, DNS records take their values
-from these resources and not from the servers.
+DNS records, allowlists, certificates and the kubeconfig thus stay valid if every node is lost.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """Renders the user_data that turns Hetzner's Ubuntu image into a K3s node, without SSH.
 
-Rendering is a pure function of `NodeBoot`, and does not use Pulumi. Steps that need a shell are in
-`node.sh`, which is the same on every node and is tested separately.
-
-The user_data contains the cluster's keys. It is a Pulumi secret, and `node.sh metadata` prevents
-pods from reading it from Hetzner's metadata service.
+Steps that need a shell are in `node.sh`. The user_data has the cluster's keys, so it is a Pulumi
+secret, and `node.sh metadata` keeps pods from reading it from Hetzner's metadata service.
 """
 
 import base64
@@ -334,15 +331,10 @@ BOOTSTRAPPED: Final = (
 
 
 def k3s_unit(*, agent: bool) -> str:
-    """Return the systemd unit from the K3s installer, extended with the steps of node.sh.
+    """Return the K3s installer's unit, with the steps of node.sh, which systemd retries for ever.
 
-    The ExecStartPre steps have no timeout, and systemd retries them indefinitely. The `metadata`
-    step blocks pods from the metadata service, which serves the secrets in user_data. On a
-    manager, the BOOTSTRAPPED command runs once K3s is ready (Type=notify). It clears the flag that
-    allows the node to create a new cluster.
-
-    The HTTP2_* variables make the kubelet detect a dead API server connection in 10 s instead of
-    45 s, so that it reconnects before its node is marked NotReady.
+    The HTTP2_* variables make the kubelet detect a dead API server connection in 10 s instead of 45
+    s, so that it reconnects before its node is marked NotReady.
     """
     start = "ExecStart=/usr/local/bin/k3s agent"
     if not agent:

@@ -68,11 +68,9 @@ def too_old(version: str, fix: str) -> NodeError:
 
 
 def check_step(running: Collection[str], wanted: str) -> None:
-    """Raise NodeError unless K3s version `wanted` is compatible with the nodes' current versions.
+    """Raise NodeError unless the nodes' versions allow `wanted`. A running one is never too old.
 
-    Kubernetes can be upgraded by only one minor version at a time. A downgrade to an earlier minor
-    version is rejected, because an older etcd cannot read newer data. A version that a node
-    already runs is exempt from K3S_MINIMUM.
+    Kubernetes upgrades by one minor version at a time, and an older etcd cannot read newer data.
     """
     if not running:
         check_new_cluster(wanted)

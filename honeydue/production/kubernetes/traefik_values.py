@@ -21,11 +21,9 @@ _DYNAMIC_FOLDER: Final = "/etc/traefik/dynamic"
 
 
 def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, Any]:
-    """Return the Helm values that run Traefik on ports 80 and 443 of every node.
+    """Return the values that watch `namespace`, and trust X-Forwarded-* only from `trusted_ips`.
 
-    Traefik watches `namespace`, and trusts X-Forwarded-* headers only from `trusted_ips`.
-    Redirecting to HTTPS is left to Cloudflare's "Always Use HTTPS": in flexible
-    mode Cloudflare connects over HTTP, so a redirect at the origin would loop.
+    Cloudflare redirects to HTTPS. In flexible mode it connects over HTTP, so ours would loop.
     """
 
     def public(port: int) -> dict[str, Any]:  # A shared dict would become a YAML anchor.

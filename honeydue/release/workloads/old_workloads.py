@@ -1,11 +1,7 @@
-"""Stops workloads that have been renamed or removed.
+"""Stops renamed and removed workloads, which Pulumi deletes only after the program has exited.
 
-Pulumi deletes old workloads only after the program exits, which causes two problems. A renamed
-singleton (a service that must never run twice) would overlap with its replacement. And
-NetworkPolicies and Services would be deleted while the old pods still use them.
-
-This module stops the workloads without deleting them, because after a failure the next Pulumi run
-would recreate a missing workload.
+A renamed singleton would run twice, and old pods would lose their NetworkPolicies and Services.
+They are not deleted, because after a failure the next run would recreate them.
 """
 
 from collections.abc import Collection, Iterable, Sequence
