@@ -15,7 +15,7 @@ def content_hash(data: Mapping[str, str]) -> str:
 
 
 def keyed_hash(data: Mapping[str, str], key: str) -> str:
-    """Return an HMAC like `content_hash`. With a plain hash, a Secret's name allows guessing it."""
+    """Return an HMAC, because a plain hash in a Secret's name would let anyone guess its values."""
     if not key:
         raise ValueError("keyed_hash requires a key: a plain hash would allow guessing the secrets")
     return hmac.new(key.encode(), _canonical(data), hashlib.sha256).hexdigest()[:DIGITS]

@@ -1,4 +1,4 @@
-"""The variables that redirect requests to the rehearsal's fake vendors. Others refuse them."""
+"""Variables that redirect requests to the rehearsal's fake vendors. A real stack refuses them."""
 
 import os
 from typing import Final

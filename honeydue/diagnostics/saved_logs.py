@@ -142,7 +142,7 @@ def _file_name(cluster: Kubernetes, stack: str) -> str:
 
 
 def services_of(workload: str) -> tuple[str, str]:
-    """Return each SERVICE whose `ops logs` has this workload, such as its `preDeploy`."""
+    """Return the SERVICE arguments of `ops logs` that show this workload, such as a `preDeploy`."""
     return workload, workload.removesuffix(PRE_DEPLOY)
 
 

@@ -154,7 +154,7 @@ def stopped_service(deployment: Json) -> Finding | None:
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:
-    """Return True if it should have pods, but none is ready, or is starting or stopping."""
+    """Return True if it should have pods, but none is ready, and none is starting or stopping."""
     if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
         return False
     own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]

@@ -20,7 +20,7 @@ def run(
     variables: Mapping[str, str] | None = None,
     timeout: float | None = None,
 ) -> subprocess.CompletedProcess[Any]:
-    """Run a tool, and capture its output, as text unless `stdin` is bytes. Raises OpsError."""
+    """Capture its output, as text unless `stdin` is bytes. Raises OpsError or TimeoutExpired."""
     with waiting_for(tool):
         return subprocess.run(
             [tool, *arguments],

@@ -53,7 +53,7 @@ def drain(cluster: Cluster, name: str, report: Report = no_report) -> None:
 
 
 def terminate_traefik(cluster: Cluster, name: str, report: Report = no_report) -> None:
-    """Delete the node's Traefik pod, which is then recreated, and wait for it. Raises NodeError."""
+    """Delete the node's Traefik pod, and wait for its exit, not its successor. Raises NodeError."""
     old = {objects.uid_of(pod) for pod in _traefik_pods(cluster, name)}
 
     def remaining() -> list[str]:

@@ -43,7 +43,7 @@ def ssl_mode(readings: Readings) -> Iterator[Line]:
 
 
 def dns_records(readings: Readings) -> Iterator[Line]:
-    """Report added, edited, deleted and renamed records, as a failed move or maintenance leaves."""
+    """Report changed DNS records. A failed `ops move` or `ops nodes` can leave some renamed."""
     planned = _records_of_ready_nodes(readings)
     if not planned or unfinished_rebuild(readings.history):  # It will adopt and rename them.
         return

@@ -83,7 +83,7 @@ class Alert:
         return [(True, text)]
 
     def _fail(self, problems: Sequence[Finding], confirmed: set[str]) -> list[tuple[bool, str]]:
-        """If the check is already down, only a success before it gets a new problem notified."""
+        """Only a change of state is notified, so a check that is down first gets a success ping."""
         pings = [(False, "\n\n".join(map(_describe, problems)))]
         if self.is_up or confirmed - self.notified:
             self.notified |= self.recent[-1]

@@ -1,1 +1,1 @@
-"""Cloudflare. A module named after a noun declares resources, and one after a verb queries."""
+"""Cloudflare. Most modules named after a noun declare resources. Those after a verb query it."""

@@ -16,7 +16,7 @@ OTHER_CREDENTIALS: Final = (
 
 
 def refuse_other_credentials() -> pulumi.ResourceOptions:
-    """Return options that fail every change at Cloudflare if the shell has OTHER_CREDENTIALS."""
+    """Return options that fail each create and update if the shell has OTHER_CREDENTIALS."""
     names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
     if not names:
         return pulumi.ResourceOptions()

@@ -1,1 +1,1 @@
-"""Hetzner. A module named after a noun declares resources, and one after a verb acts at once."""
+"""Hetzner. Most modules named after a noun declare resources. Those after a verb call APIs."""

@@ -54,7 +54,7 @@ def cluster_exists(cluster: ClusterSettings, plan: ServerPlan, project: Project 
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
-    """Return the private IPs to join through. One that this run removes may be the only member."""
+    """Return the managers' private IPs, even of those being removed: they may be the only ones."""
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
     if not project:
         return wanted
@@ -118,7 +118,7 @@ def _log_progress(line: str) -> None:
 def refuse_undrained_deletion(
     cluster: ClusterSettings, servers: Mapping[str, Server], nodes: Mapping[str, Node]
 ) -> None:
-    """Raise NodeError for a node without the hook that drains it, which needs `protect`.
+    """Raise NodeError if Pulumi would delete a node undrained: the drain hook needs `protect`.
 
     If the cluster is unreachable, `nodes` is empty, and every server is assumed to be a node.
     """

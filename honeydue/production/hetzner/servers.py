@@ -129,7 +129,7 @@ class Servers(pulumi.ComponentResource):
 
 
 def _group(node: NodeSettings) -> str:
-    """Return the suffix of the node's placement group. Each holds ten, by their fixed numbers."""
+    """Return the suffix of the node's placement group. Hetzner allows ten servers in each."""
     group = (node.number - 1) // 10 + 1
     return f"-{group}" if group > 1 else ""
 

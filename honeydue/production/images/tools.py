@@ -53,7 +53,7 @@ def report(line: str) -> None:
 
 
 def run(*command: str) -> str:
-    """Run a command and return its stdout. Raises BuildError."""
+    """Return a command's stdout. Raises BuildError, or OpsError if the tool is not installed."""
     return run_binary(command).decode(errors="replace")
 
 

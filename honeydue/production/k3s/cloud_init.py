@@ -199,7 +199,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 
 
 def registries(registry: Credentials | None) -> dict[str, Any]:
-    """Return containerd's credentials, with which a pod needs no image pull secret."""
+    """Return containerd's credentials, the fallback while a pod has no image pull secret."""
     if registry is None:
         return {}
     return {

@@ -78,7 +78,7 @@ def stop_predecessors(
 def retire(
     cluster: Cluster, removed: Sequence[Manifest], old_services: Services, report: Report
 ) -> None:
-    """Stop the `removed` workloads before Pulumi deletes what their pods need. Raises OpsError."""
+    """Stop old pods before Pulumi deletes the `removed` objects that they use. Raises OpsError."""
     removed = [item for item in removed if item.get("metadata", {}).get("namespace") == NAMESPACE]
     if not any(item["kind"] in _USED_BY_PODS for item in removed):
         return
