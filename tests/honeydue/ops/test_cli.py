@@ -114,3 +114,14 @@ def test_with_two_real_stacks_a_command_names_its_stack_on_stderr(
     output = capsys.readouterr()
     assert output.err == first
     assert json.loads(output.out)
+
+
+def test_no_command_loads_the_large_parts_of_the_providers_sdks_at_its_start() -> None:
+    """An annotation such as `core.Secret` would, without `from __future__ import annotations`."""
+    code = (
+        "import sys; from honeydue.ops import cli; list(map(cli.command, cli.COMMANDS));"
+        "print(*(name for name in sys.modules if name.endswith('._inputs')))"
+    )
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    small = {"pulumi_kubernetes", "pulumi_kubernetes.meta.v1", "pulumi_tls"}
+    assert {name.removesuffix("._inputs") for name in loaded} <= small
