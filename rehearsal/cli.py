@@ -130,8 +130,9 @@ def down() -> None:
 def reset() -> None:
     """Stop the rehearsal and delete its state and data."""
     home = Home.current()
+    existed = home.root.exists()
     serve.reset(home)
-    print(f"deleted {home.root}")
+    print(f"deleted {home.root}" if existed else f"there is no rehearsal in {home.root}")
 
 
 @app.command("lose")
