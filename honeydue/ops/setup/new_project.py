@@ -26,8 +26,8 @@ def create(folder: Path) -> None:
         fix = f"uvx --refresh --from {shlex.quote(str(installation.ROOT))} ops init {name}"
         raise OpsError("only an installed package can write a project, and this is a clone", fix)
     template = _files(PACKAGE / "template")
-    for file in (folder / essential for essential in _ESSENTIAL):
-        if file.exists() and file.read_bytes() != template[file.name]:
+    for file in (folder, *(folder / essential for essential in _ESSENTIAL)):
+        if file.is_file() and (file is folder or file.read_bytes() != template[file.name]):
             fix = "use a new directory. In an existing project, run `ops init` without one"
             raise OpsError(f"a project needs a directory of its own, but there is {file}", fix)
     _write_missing(folder, template)

@@ -188,6 +188,16 @@ def test_nothing_is_written_into_another_project(
     assert files(tmp_path / "infra") == {name: b"theirs"}
 
 
+@pytest.mark.usefixtures("origin")
+def test_a_file_is_no_place_for_a_project(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "infra").write_text("theirs")
+    assert init(tmp_path / "infra") == 1
+    assert "fix: use a new directory" in capsys.readouterr().err
+    assert (tmp_path / "infra").read_text() == "theirs"
+
+
 def test_a_clone_prints_the_command_that_writes_a_project(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
