@@ -83,7 +83,7 @@ def copy_of(name: str, text: str) -> str:
         path = os.path.relpath(in_a_project(target), Path(in_a_project(name)).parent)
         return f"[{words}]({path}{anchor})"
 
-    notice = f"`ops init` replaces {in_a_project(name)} after an upgrade, so do not edit it here."
+    notice = f"`ops init` replaces {in_a_project(name)} each time, so do not edit it here."
     if name.endswith(".json"):
         rest = re.sub(r'\n  "\$comment": .*', "", text).removeprefix("{")
         return f'{{"$comment": "{notice}",{rest}'
