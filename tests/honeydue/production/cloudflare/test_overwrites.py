@@ -40,4 +40,4 @@ def test_a_rollback_does_not_rename_records_that_maintenance_or_the_move_has_ren
         Dns("edge", args, pulumi.ResourceOptions(), after=[])
 
     records = recording.record(program).all("DnsRecord")
-    assert {record.ignore_changes for record in records} == {ignored}
+    assert [record.ignore_changes for record in records] == [ignored] * 3  # one for each host
