@@ -74,8 +74,8 @@ class RateLimit(Section):
     """Requests per `period`. Each node counts separately."""
     period: Duration = "1s"
     """The time that `average` refers to, such as `1m`."""
-    burst: Integer = Field(default=1, ge=1)
-    """Requests that may arrive at once."""
+    burst: Integer | None = Field(default=None, ge=1)
+    """Requests that may arrive at once, as a page's scripts do. Default: `average`."""
     source_criterion: SourceCriterion | None = None
     """What counts as one client. Default: its IPv4 address, or its IPv6 /64."""
 
