@@ -182,7 +182,10 @@ def _unrelated(outcome: RequestOutcome, new: Sequence[Request], old: Sequence[Re
     """Return the endpoints at which this outcome says nothing about the canary.
 
     These are the endpoints at which the old pods always have it, because a regular client can be in
-    step with the round robin. Old pages also request assets that a new build has renamed.
+    step with the round robin.
+
+    A refused script or style sheet says nothing either. If a service has not listed its `assets`,
+    the old pods' pages ask the canary for files that a new build has renamed.
     """
     counts = Counter(request.endpoint for request in old)
     always = counts.keys() - {request.endpoint for request in old if request.outcome != outcome}

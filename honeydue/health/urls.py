@@ -58,6 +58,8 @@ class UrlCheck:
     mark: str = "1"
     mirrors: Mapping[str, str] = field(default_factory=dict)
     """For a required path, its URL on each other host of the service."""
+    routes: Mapping[str, str] = field(default_factory=dict)
+    """The service behind each route on this service's hosts, by `host/path`."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,0 +1,108 @@
+"""Loads a page's scripts and style sheets, as a browser would.
+
+A page whose script is missing still returns 200, and often looks normal, but does nothing.
+"""
+
+import time
+from contextlib import suppress
+from html.parser import HTMLParser
+from typing import Final, NamedTuple
+
+import httpx
+
+from honeydue.config.models.services import is_under
+from honeydue.health.urls import UrlCheck, request_headers, uncached
+
+MAX_FILES: Final = 50
+SECONDS: Final = 10
+"""The time for all files of one page. Those that do not fit are not requested."""
+
+
+class Page(NamedTuple):
+    """An HTML response, with the files that its own service must serve."""
+
+    files: tuple[str, ...]
+    """The URLs of its scripts and style sheets."""
+    missing: str = ""
+    """The first of them that returned 404."""
+
+    @property
+    def error(self) -> str:
+        """What is wrong with the page, or "". The file's query is left out, as it may be secret."""
+        if not self.missing:
+            return ""
+        path = httpx.URL(self.missing).raw_path.decode().partition("?")[0]
+        return f"the page needs {path[:120]}, which returns 404"
+
+
+def read(response: httpx.Response, check: UrlCheck) -> Page | None:
+    """Return the page in the response to a check, or None if that is no successful HTML response.
+
+    This requests nothing.
+    """
+    is_html = response.headers.get("Content-Type", "").lower().startswith("text/html")
+    if not (response.is_success and is_html):
+        return None
+    references = _References(response.url)
+    references.feed(response.text)
+    files = [str(url) for url in references.urls if is_routed_to_the_service(url, check)]
+    return Page(tuple(dict.fromkeys(files))[:MAX_FILES])
+
+
+def load_files(user: httpx.Client, page: Page, check: UrlCheck) -> Page:
+    """Request the page's files until one is missing, and return the page with that result.
+
+    Only a 404 counts. Any other failure may come from a login, a rate limit or the network.
+    """
+    deadline = time.monotonic() + SECONDS
+    headers = request_headers(check.header, check.mark)
+    with suppress(httpx.HTTPError):
+        for url in page.files:
+            status = user.get(uncached(url), headers=headers, follow_redirects=False).status_code
+            if status == 404:
+                return page._replace(missing=url)
+            if status == 429 or time.monotonic() > deadline:
+                break
+    return page
+
+
+def is_routed_to_the_service(url: httpx.URL, check: UrlCheck) -> bool:
+    """Return True if Traefik sends the requests for this URL to the service of the check."""
+    checked = httpx.URL(check.url)
+    if (url.scheme, url.port) != (checked.scheme, checked.port):
+        return False
+    if not check.routes:
+        return url.host == checked.host
+    matches = [route for route in check.routes if is_under(url.host + url.path, route)]
+    return bool(matches) and check.routes[max(matches, key=len)] == check.service_name
+
+
+class _References(HTMLParser):
+    """Collects the URLs of the scripts and style sheets that a current browser would request."""
+
+    def __init__(self, page: httpx.URL) -> None:
+        super().__init__()
+        self.urls: list[httpx.URL] = []
+        self._base = page
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        attributes = {name: (value or "").strip() for name, value in attrs}
+        reference = attributes.get("src" if tag == "script" else "href")
+        if not reference:
+            return
+        with suppress(httpx.InvalidURL, ValueError):  # A browser ignores an invalid URL too.
+            if tag == "base":
+                self._base = self._base.join(reference)
+            elif _is_loaded(tag, attributes):
+                self.urls.append(self._base.join(reference).copy_with(fragment=None))
+
+
+def _is_loaded(tag: str, attributes: dict[str, str]) -> bool:
+    """Return True if the element makes a browser load a script or a style sheet."""
+    if tag == "script":
+        return "nomodule" not in attributes
+    relations = attributes.get("rel", "").lower().split()
+    is_preloaded = "preload" in relations and attributes.get("as") in ("script", "style")
+    return tag == "link" and (
+        is_preloaded or "stylesheet" in relations or "modulepreload" in relations
+    )
