@@ -20,7 +20,7 @@ config:
       calls: [redis]
       egress: [587] # EMAIL_PORT
       cpu: 250m
-      disk: 5Gi # enough for fifty concurrent uploads
+      disk: 5Gi # uploads are written to /tmp
       startSeconds: 480 # the API migrates the database at startup
       stopSeconds: 660 # an upload may take ten minutes
     worker:
@@ -87,7 +87,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
-  honeydue:release: "2768521"
+  honeydue:release: "6878987"
   honeydue:app:
     path: .rehearsal/app
 
@@ -150,7 +150,3 @@ config:
       secure: v1:ZUENC7wfPWJp+MTV:ObW0LCj4VVwMFRgPDL3+MbSZN4o+zBb9WS+qN30dYNMtDrD1
     B2_APP_KEY:
       secure: v1:YOYJdLoT2AL97jGt:eUI4M84zka6QBRFa9yT+zA7yS4QIhdpgop5tW/vVBx5B16HeDqqw8TkLwYmo
-  honeydue:images:
-    admin/a5be29f/93f19ec42c: "sha256:a729f07dfb61d209ded9cb441861b6053fd6689dd781253c0fed608a83c47e9b"
-    api/a5be29f/44136fa355: "sha256:c3fa15065182f02facfb73069cd1f7eb34eb64e045db0bf44bbf217a62d175fa"
-    worker/a5be29f/44136fa355: "sha256:51f17bf6360d8514b58a3269f01fb9b027dbccbe4ac355c42c9be8420deaad4d"

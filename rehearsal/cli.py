@@ -259,7 +259,7 @@ def behave(
     images.commit(home, f"{service}: {kind}")
     print(f"Created commit {images.release(home)}, which changes {service} so that {KINDS[kind]}.")
     print("To deploy it: ops deploy")
-    if kind in STATUSES:
+    if kind in STATUSES and kind != "lacks-assets":
         print(
             "The deploy will detect this fault only if the service has a smokeTest or traffic. "
             "See docs/advanced/rehearsal.md"

@@ -35,6 +35,7 @@ from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet.addresses import Kubelets
 from rehearsal.kubelet.agent import Kubelet
 from rehearsal.kubelet.pod import NodeFacts
+from rehearsal.traffic.pods import Pods
 
 POLL: Final = 0.25  # polling interval in seconds
 HOUSEKEEPING: Final = 3.0  # seconds between the rounds of the simulated controllers
@@ -90,6 +91,7 @@ class K3sNode:
         self._stopping = threading.Event()
         self._processes: list[Supervised] = []
         self._kubelet: Kubelet | None = None
+        self._pods: Pods | None = None
         self._tls: dict[str, ssl.SSLContext] = {}
         self._thread = threading.Thread(
             target=self._main_loop, name=f"node {machine.name}", daemon=True
@@ -406,7 +408,10 @@ class K3sNode:
     # --- the rest of K3s ---
 
     def _run_api_server(self) -> None:
-        process = self._run("kube-apiserver", commands.api_server(self._layout))
+        # Pod addresses are not on this machine, so its requests to pods must take the proxy.
+        self._pods = Pods(self._around.kubelets(self), self._k3s.node_ip)
+        proxy = {"HTTP_PROXY": self._pods.url, "NO_PROXY": "", "no_proxy": ""}
+        process = self._run("kube-apiserver", commands.api_server(self._layout), **proxy)
         while not self.is_responding():
             self.say(process.reason() or "waiting for the API server")
             self._pause()
@@ -483,14 +488,14 @@ class K3sNode:
 
     # --- processes ---
 
-    def _run(self, name: str, command: list[str]) -> Supervised:
+    def _run(self, name: str, command: list[str], **environment: str) -> Supervised:
         self._pause(0)
         process = Supervised(
             f"{self.machine.name} {name}",
             command,
             log=self._logs / f"{self.machine.name}-{self.machine.id}.{name}.log",
             # A dozen of these share the machine, so more threads would only compete.
-            environment=os.environ | {"GOMAXPROCS": "1"},
+            environment=os.environ | {"GOMAXPROCS": "1", **environment},
             on_restart=self.say,
         )
         self._processes.append(process)
@@ -502,6 +507,9 @@ class K3sNode:
         if self._kubelet:
             self._kubelet.stop()
             self._kubelet = None
+        if self._pods:
+            self._pods.stop()
+            self._pods = None
         for group in (self._processes[1:], self._processes[:1]):
             for process in group:
                 process.request_stop()

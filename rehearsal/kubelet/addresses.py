@@ -23,6 +23,8 @@ class PodEndpoint:
     image: str  # the image's digest
     fake_status: int = 0
     ports: Mapping[int, Address] = field(default_factory=dict)
+    has_pages: bool = False
+    """True if the simulation serves `/` as an HTML page, with files that no other image has."""
 
 
 @dataclass(frozen=True)

@@ -23,17 +23,20 @@ KINDS: Final[Mapping[str, str]] = {
     "fails-logged-in": "every request with an Authorization header returns 500",
     "redirects": "every path except the health check and the home page redirects to the home page",
     "hangs": "every path except the health check and the home page never responds",
+    "lacks-assets": "admin's page loads, but its script and its style sheet return 404",
     "slow": "the startup probe fails for the given number of seconds, and each Job takes that long",
     "job-fails": "the service's Jobs, such as its migration, exit with code 1",
 }
 HANGS: Final = -1
 FAILS_LOGGED_IN: Final = -2
+LACKS_ASSETS: Final = -3
 STATUSES: Final = {
     "answers-500": 500,
     "answers-401": 401,
     "redirects": 302,
     "hangs": HANGS,
     "fails-logged-in": FAILS_LOGGED_IN,
+    "lacks-assets": LACKS_ASSETS,
 }
 """What the faults that only requests can reveal respond with."""
 

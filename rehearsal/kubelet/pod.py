@@ -176,7 +176,8 @@ class Pod:
         failure = failure_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
         fake_status = STATUSES.get(failure.kind, 200)
-        kubelets.pods[self.address] = PodEndpoint(name, digest, fake_status)
+        has_pages = image_name(image).endswith("-admin")
+        kubelets.pods[self.address] = PodEndpoint(name, digest, fake_status, has_pages=has_pages)
         self.folder.mkdir(parents=True, exist_ok=True)
         if failure.kind == "pull-fails":
             why = f"{image}: not found"

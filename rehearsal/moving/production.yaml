@@ -55,7 +55,7 @@ spec:
     spec:
       containers:
         - name: api
-          image: gitea.honeydue.test/admin/honeydue-api:2768521
+          image: gitea.honeydue.test/admin/honeydue-api:6878987
           ports: [{ name: http, containerPort: 8000 }]
           readinessProbe: { httpGet: { path: /api/health/, port: http } }
           envFrom:
@@ -72,7 +72,7 @@ spec:
     spec:
       containers:
         - name: worker
-          image: gitea.honeydue.test/admin/honeydue-worker:2768521
+          image: gitea.honeydue.test/admin/honeydue-worker:6878987
           envFrom:
             - configMapRef: { name: honeydue-config }
             - secretRef: { name: honeydue-secrets }
@@ -87,7 +87,7 @@ spec:
     spec:
       containers:
         - name: admin
-          image: gitea.honeydue.test/admin/honeydue-admin:2768521
+          image: gitea.honeydue.test/admin/honeydue-admin:6878987
           readinessProbe: { httpGet: { path: /, port: 3000 } }
           env: [{ name: NEXT_PUBLIC_API_URL, value: "https://api.honeydue.test" }]
 ---
@@ -124,7 +124,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: migrate
-          image: gitea.honeydue.test/admin/honeydue-api:2768521
+          image: gitea.honeydue.test/admin/honeydue-api:6878987
           args: [migrate, up]
 ---
 apiVersion: batch/v1
@@ -139,7 +139,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: cleanup
-              image: gitea.honeydue.test/admin/honeydue-api:2768521
+              image: gitea.honeydue.test/admin/honeydue-api:6878987
               args: [cleanup]
 ---
 apiVersion: traefik.io/v1alpha1

@@ -3,6 +3,8 @@
 Traefik connects through HTTP_PROXY, and the server forwards to the pod's local process. Traefik
 therefore uses pod IPs with its own load balancing, keep-alive and retries, and no traffic leaves
 this machine. With IMAGES=1, Traefik dials real containers directly instead.
+
+Each API server has such a server too, for the requests that it proxies to a pod.
 """
 
 import contextlib
@@ -15,23 +17,30 @@ from socketserver import ThreadingTCPServer
 from typing import Final
 
 from rehearsal.kubelet.addresses import Kubelets, PodEndpoint
-from rehearsal.kubelet.failures import FAILS_LOGGED_IN, HANGS
+from rehearsal.kubelet.failures import FAILS_LOGGED_IN, HANGS, LACKS_ASSETS
 from rehearsal.kubelet.network import splice
 
 CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
 LOGIN_PATH: Final = "/api/me"
 LOGIN: Final = "Token rehearsal-token"  # as in rehearsal/app/api/main.go
+STATIC: Final = "/_next/static"
+_PAGE: Final = '<script src="{}" defer></script><link rel="stylesheet" href="{}"><pre>{}</pre>'
+"""The page of a simulated admin. As in rehearsal/app/admin, its files are named after the build."""
 
 
 class Pods(ThreadingTCPServer):
-    """A SOCKS5 server through which Traefik reaches simulated pods. It starts on a free port."""
+    """A SOCKS5 server through which a process reaches pods. It starts on a free port.
+
+    With the private IP of a `node`, it also reaches real containers, over that node's network.
+    """
 
     daemon_threads = True
     request_queue_size = 128  # With the default of 5, a burst exceeds Traefik's dial timeout.
 
-    def __init__(self, kubelets: Kubelets) -> None:
+    def __init__(self, kubelets: Kubelets, node: str = "") -> None:
         super().__init__(("127.0.0.1", 0), _Connection)
         self.kubelets = kubelets
+        self.node = node
         self.url = f"socks5://127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, name="pods", daemon=True).start()
 
@@ -57,6 +66,8 @@ class _Connection(BaseHTTPRequestHandler):
                 super().handle()
             elif process := self.server.kubelets.at(address, port):
                 self._forward_to(socket.create_connection(process))
+            elif network := self.server.kubelets.router.nodes.get(self.server.node):
+                self._forward_to(network.connect(address, port))
             # Otherwise close the connection, which Traefik takes for a refusal.
 
     def _forward_to(self, process: socket.socket) -> None:
@@ -78,21 +89,31 @@ class _Connection(BaseHTTPRequestHandler):
             return 401
         if self.pod.fake_status == FAILS_LOGGED_IN:
             return 500 if login else 200
-        return self.pod.fake_status
+        return 200 if self.pod.fake_status == LACKS_ASSETS else self.pod.fake_status
 
     def respond(self) -> None:
-        """Respond to an HTTP request for a simulated pod with the pod's name and image as JSON."""
+        """Respond for a simulated pod: as the sample's site, or with its name and image as JSON."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        status = self._status()
+        status, path = self._status(), self.path.partition("?")[0]
         if status == HANGS:
             self.rfile.read()  # until Traefik gives up
             return
         description = {"simulated": True, "pod": self.pod.name, "image": self.pod.image}
-        body = json.dumps(description).encode() + b"\n"
+        content_type, body = "application/json", json.dumps(description)
+        build = self.pod.image.removeprefix("sha256:")[:16]
+        files = (f"{STATIC}/{build}.js", f"{STATIC}/{build}.css")
+        if self.pod.has_pages and path == "/":
+            content_type, body = "text/html", _PAGE.format(*files, body)
+        elif self.pod.has_pages and path.startswith(STATIC):
+            has_the_file = path in files and self.pod.fake_status != LACKS_ASSETS
+            status = 200 if has_the_file else 404
+        self._send(status, content_type, body.encode() + b"\n")
+
+    def _send(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
         if status == 302:
             self.send_header("Location", "/")
-        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body if self.command != "HEAD" else b"")

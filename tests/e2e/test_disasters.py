@@ -130,7 +130,7 @@ def test_no_secret_is_stored_in_plaintext_outside_the_nodes(operator: Operator) 
 def test_every_public_url_routes_to_the_pods_of_its_service(user: User) -> None:
     for host, service in HOSTS.items():
         user.soon(lambda host=host: user.statuses(6, host) == {200})  # type: ignore[misc]  # bound
-        response = user.request(host).json()
+        response = user.request(host, path="/api/health/").json()
         assert response["simulated"]
         assert response["pod"].startswith(f"{service}-")
         assert response["image"].startswith("sha256:")

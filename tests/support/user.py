@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 import threading
 import time
@@ -9,7 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import cycle
-from typing import Final
+from typing import Final, NamedTuple
 
 import httpx
 
@@ -36,6 +37,17 @@ def repeating(action: Callable[[], object], *, pause: float) -> Iterator[None]:
     finally:
         over.set()
         thread.join()
+
+
+class Visit(NamedTuple):
+    files: tuple[str, ...]
+    """The page's script and style sheet, whose names differ in each build."""
+    statuses: list[int]
+    """Of the page, and then of each file."""
+
+    @property
+    def is_whole(self) -> bool:
+        return self.statuses == [200, 200, 200]
 
 
 class User:
@@ -123,6 +135,20 @@ class User:
             repeating(lambda: pool.submit(request, next(turns)), pause=1 / per_second),
         ):
             yield statuses
+
+    @contextmanager
+    def loading_pages(self, host: str = "admin.honeydue.test") -> Iterator[list[Visit]]:
+        """Load the home page and then its files, one visit after another, while the block runs."""
+        visits: list[Visit] = []
+
+        def visit() -> None:
+            page = browser.get("/")
+            files = tuple(re.findall(r'(?:src|href)="(.*?)"', page.text))
+            responses = [page, *map(browser.get, files)]
+            visits.append(Visit(files, [response.status_code for response in responses]))
+
+        with self.browser(host) as browser, repeating(visit, pause=0.4):
+            yield visits
 
     def statuses(
         self, times: int = 3, host: str = "api.honeydue.test", path: str = "/"
