@@ -1,0 +1,122 @@
+"""Lists every text of the settings that reaches a pod, a build or a route.
+
+The rules on plaintext secrets, on references and on other databases all judge this one list.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+from honeydue.config.models import variables
+from honeydue.config.models.base import Place
+from honeydue.config.models.services import Service
+from honeydue.config.models.settings import Settings
+
+Kind = Literal["secret", "variable", "argument", "command", "healthcheck", "file", "route", "other"]
+"""An `argument` is a build's, `route` is a middleware's option, and `other` is in a `patch`."""
+
+
+@dataclass(frozen=True)
+class GivenText:
+    """One text, as the operator has written it."""
+
+    place: Place
+    kind: Kind
+    name: str
+    """The name of the variable, secret or header, or the option that precedes a word, or ""."""
+    value: str = field(repr=False)
+    service: Service | None = field(default=None, repr=False)
+    """The service or `preDeploy` Job that has the text, or None for a shared one."""
+
+    @property
+    def is_expanded(self) -> bool:
+        """True if Kubernetes replaces `$(NAME)` with a variable of the pod, and `$$` with `$`."""
+        return self.service is not None and self.kind in ("variable", "command")
+
+
+def list_texts(settings: Settings) -> Iterator[GivenText]:
+    """Yield the secrets (decrypted), the shared variables, and the texts of every service."""
+    for name, value in settings.secret_values.items():
+        yield GivenText(("secrets", name), "secret", name, value)
+    yield from _named(("environment",), "variable", settings.environment, None)
+    for service in settings.services.values():
+        yield from _texts_of_service(service)
+
+
+def expand(text: GivenText, settings: Settings) -> str:
+    """Return the text as its pod gets it. The result may contain secrets, so never print it."""
+    if not (text.service and text.is_expanded):
+        return text.value
+    service = text.service
+    values = {"PORT": str(service.port)} if service.port else {}
+    inherited = settings.values_of(service.model_copy(update={"environment": {}}))
+    values = inherited | values
+    for name in variables.in_order(service.environment):
+        if text.kind == "variable" and (name, service.environment[name]) == (text.name, text.value):
+            break  # Its own name still means the inherited value.
+        values[name] = variables.expand(service.environment[name], values)
+    return variables.expand(text.value, values)
+
+
+def _texts_of_service(service: Service) -> Iterator[GivenText]:
+    place = ("services", service.name)
+    yield from _named((*place, "environment"), "variable", service.environment, service)
+    yield from _words((*place, "entrypoint"), "command", service.entrypoint, service)
+    yield from _words((*place, "command"), "command", service.command, service)
+    if service.pre_deploy:
+        own, job, of_job = service.pre_deploy, service.pre_deploy_job, (*place, "preDeploy")
+        yield from _named((*of_job, "environment"), "variable", own.environment, job)
+        yield from _words((*of_job, "entrypoint"), "command", own.entrypoint, job)
+        yield from _words((*of_job, "command"), "command", own.command, job)
+    if service.build:
+        yield from _named((*place, "build", "args"), "argument", service.build.args, service)
+    check = service.healthcheck
+    for word in _words((), "healthcheck", [check] if isinstance(check, str) else check, service):
+        # Compose's prefixes shift the words, so their indexes are not those of the stack file.
+        yield GivenText((*place, "healthcheck"), word.kind, word.name, word.value, service)
+    for path, file in service.files.items():
+        if file.text is not None:
+            yield GivenText((*place, "files", path, "text"), "file", "", file.text, service)
+    for index, middleware in enumerate(service.middlewares):
+        yield from _nested((*place, "middlewares", index), "route", "", middleware.spec, service)
+    yield from _nested((*place, "patch"), "other", "", service.patch, service)
+
+
+def _named(
+    place: Place, kind: Kind, values: Mapping[str, str], service: Service | None
+) -> Iterator[GivenText]:
+    for name, value in values.items():
+        yield GivenText((*place, name), kind, name, value, service)
+
+
+def _words(
+    place: Place, kind: Kind, words: Sequence[Any], service: Service | None
+) -> Iterator[GivenText]:
+    """Yield a command's words. In `--api-token 123`, the option is the name of the next word."""
+    option = ""
+    for index, word in enumerate(map(str, words)):
+        is_an_option = word.startswith("-")
+        yield GivenText((*place, index), kind, "" if is_an_option else option, word, service)
+        option = word if re.fullmatch(r"--?[\w.-]+", word) else ""
+
+
+def _nested(
+    place: Place, kind: Kind, name: str, given: object, service: Service
+) -> Iterator[GivenText]:
+    """Yield the texts in a middleware or a `patch`."""
+    if isinstance(given, list) and place[-1] in ("command", "args"):
+        is_a_containers = place[-3] in ("containers", "initContainers")
+        yield from _words(place, "command" if is_a_containers else kind, given, service)
+    elif isinstance(given, list):
+        for index, item in enumerate(given):
+            yield from _nested((*place, index), kind, "", item, service)
+    elif isinstance(given, dict) and isinstance(given.get("value"), str) and "name" in given:
+        kind = "variable" if place[-2] == "env" else kind  # or a probe's header
+        yield GivenText((*place, "value"), kind, str(given["name"]), given["value"], service)
+    elif isinstance(given, dict):
+        for key, item in given.items():
+            is_a_header = str(place[-1]).endswith("Headers")
+            yield from _nested((*place, key), kind, key if is_a_header else "", item, service)
+    elif isinstance(given, str):
+        yield GivenText(place, kind, name, given, service)
