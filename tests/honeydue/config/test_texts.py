@@ -1,13 +1,12 @@
 """The list of texts that the rules on secrets, references and databases judge."""
 
-from honeydue.config.loading.parsing import parse
 from honeydue.config.models.texts import expand, list_texts
-from tests.support.sample import with_service
+from tests.support.sample import settings, with_service
 
 
 def test_every_text_of_a_service_is_listed_with_its_name() -> None:
     container = {"name": "api", "env": [{"name": "D", "value": "text"}], "args": ["--e", "text"]}
-    config = with_service(
+    change = with_service(
         "api",
         environment={"A": "text"},
         command=["serve", "--b", "text"],
@@ -17,7 +16,7 @@ def test_every_text_of_a_service_is_listed_with_its_name() -> None:
         middlewares=[{"headers": {"customResponseHeaders": {"X-G": "text"}}}],
         patch={"containers": [container], "hostname": "text"},
     )
-    texts = [text for text in list_texts(parse("prod", config)) if text.value == "text"]
+    texts = [text for text in list_texts(settings(change)) if text.value == "text"]
     assert sorted((text.kind, text.name) for text in texts) == [
         ("argument", "F"),
         ("command", ""),
@@ -35,9 +34,9 @@ def test_every_text_of_a_service_is_listed_with_its_name() -> None:
 def test_a_text_is_expanded_as_kubernetes_does() -> None:
     own = {"A": "$(DB_HOST) $$(B) $(date)", "DB_HOST": "direct.$(DB_HOST)"}
     files = {"/etc/a": {"text": "$(A)"}}
-    settings = parse("prod", with_service("api", environment=own, command=["$(A)"], files=files))
-    expanded = {text.place[2:]: expand(text, settings) for text in list_texts(settings)}
-    host = f"direct.{settings.environment['DB_HOST']}"
+    parsed = settings(with_service("api", environment=own, command=["$(A)"], files=files))
+    expanded = {text.place[2:]: expand(text, parsed) for text in list_texts(parsed)}
+    host = f"direct.{parsed.environment['DB_HOST']}"
     assert expanded["environment", "DB_HOST"] == host
     assert expanded["command", 0] == f"{host} $(B) $(date)"
     assert expanded["files", "/etc/a", "text"] == "$(A)"
