@@ -112,7 +112,7 @@ def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     with workers_logs(operator) as logs:
         with user.requesting_continuously("/api/database") as responses:
             change(operator, {"api": {"port": 8080, "preDeploy": ["migrate", "up"]}})
-            operator.must(*SET, "honeydue:environment.DB_PORT", "6432")
+            operator.must(*SET, "--type", "string", "honeydue:environment.DB_PORT", "6432")
             renamed(operator, worker="jobs", admin="panel")
             output_of(operator, *UP, HONEYDUE_ALLOW_DANGER="1")  # The database's address changes.
         assert [response for response in responses if response[1] != 200] == []

@@ -15,18 +15,21 @@ from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Final
 
-from honeydue.config.changes import Config, leaves, short_name
-from honeydue.config.loading import keys, limits, spelling, variable_mistakes
+from honeydue.config.changes import Config, leaves, leaves_of_file, short_name, value
+from honeydue.config.loading import keys, limits, plaintext_mistakes, reference_mistakes, spelling
 from honeydue.config.loading.messages import remove_command, set_command
 from honeydue.config.models import other_databases, services, validators
 from honeydue.config.models.alerts import SAFEGUARDS, unconfigured_warnings
-from honeydue.config.models.base import Error, Place
+from honeydue.config.models.base import UNKNOWN, Error, Place
+from honeydue.config.models.move import RETIRED_KEYS, Move
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.traefik import IpStrategy
 from honeydue.config.networks import PINNED
+from honeydue.config.stacks import APPLICATION
 from honeydue.errors import NEXT_LINE
 
+NOT_ENCRYPTED: Final = "is not encrypted; if it was ever committed, revoke it"
 _B2: Final = {
     **dict.fromkeys(("B2_BUCKET_NAME", "B2_ENDPOINT"), "environment"),
     **dict.fromkeys(("B2_KEY_ID", "B2_APP_KEY"), "secrets"),
@@ -44,30 +47,51 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
     yield from spelling.errors(given, spelled)
     yield from limits.errors(given)
-    zone = str(dict(leaves(given)).get(("dns", "zone")))
-    for place, value in leaves(given):
-        if not isinstance(value, str):
+    yield from _named_secure(given, spelled)
+    yield from _unknown_in_the_move(given)
+    zone = str(value(given, "dns.zone"))
+    for place, setting in leaves(given):
+        if not isinstance(setting, str):
             continue
-        text = value.replace(zone, "zone")  # The zone may be example.com.
+        text = setting.replace(zone, "own.zone")  # The zone may be example.com.
         # A variable may be `todo`, but no secret is.
         text = text.upper() if place[0] == "secrets" else text
         if place[0] in ("environment", "secrets") and validators.is_placeholder(text):
             yield Error(place, validators.PLACEHOLDER)
-        elif "\ufffd" in value and place[0] != "services":
+        elif "\ufffd" in setting and place[0] != "services":
             cause = "was not UTF-8, so Pulumi has replaced some of its bytes"
             yield Error(place, cause, "convert it to UTF-8 or base64, and set it again")
         elif check := _KEYS.get(place):
             try:
-                check(validators.key_file(value))
+                check(validators.key_file(setting))
             except ValueError as error:
                 yield Error(place, str(error))
+
+
+def _named_secure(given: Config, spelled: Config) -> Iterator[Error]:
+    """Pulumi takes a section whose only key is `secure` for an encrypted value."""
+    if value(given, "environment.secure") is not None:
+        yield Error(("environment", "secure"), "is Pulumi's mark of a secret", "rename it")
+    if value(given, "secrets.secure") is None:
+        return
+    yield Error(("secrets", "secure"), "is Pulumi's mark of a secret", "rename it")
+    for place, typed in leaves_of_file(spelled):
+        if place[0] == "secrets" and typed and isinstance(typed, str):
+            yield Error(place, NOT_ENCRYPTED)
+
+
+def _unknown_in_the_move(given: Config) -> Iterator[Error]:
+    if isinstance(move := given.get("move"), dict):
+        for name in move.keys() - {*Move.model_fields, *RETIRED_KEYS}:
+            yield Error(("move", name), UNKNOWN)
 
 
 def in_settings(settings: Settings) -> Iterator[Error]:
     """Check how the settings fit together, once each is valid by itself."""
     yield from _variables(settings)
     yield from _public_variables(settings)
-    yield from variable_mistakes.errors(settings)
+    yield from plaintext_mistakes.errors(settings)
+    yield from reference_mistakes.errors(settings)
     yield from _safeguards(settings)
     yield from in_databases(settings)
     for service in settings.services.values():
@@ -110,13 +134,19 @@ def _variables(settings: Settings) -> Iterator[Error]:
         yield Error(("environment", name), cause, NEXT_LINE.join(steps))
 
     values = settings.environment | settings.secret_values
-    if given := {name for name in _B2 if values.get(name)}:
+    given = {name for name in _B2 if values.get(name)}
+    if given and _is_honeydue(settings):
         cause = f"is missing, and needed by {', '.join(sorted(given))}. Set all four, or none"
         for name in _B2.keys() - given:
             yield Error((_B2[name], name), cause)
     if "DB_HOST" in values and not validators.is_port(settings.connection["port"]):
         section = "secrets" if "DB_PORT" in settings.secrets else "environment"
         yield Error((section, "DB_PORT"), "must be an integer from 1 to 65535")
+
+
+def _is_honeydue(settings: Settings) -> bool:
+    """Another product has its own domain, even if it has kept the cluster's default name."""
+    return all(APPLICATION in name for name in (settings.dns.zone, settings.cluster.name))
 
 
 def _public_variables(settings: Settings) -> Iterator[Error]:

@@ -1,78 +1,144 @@
-"""Recognizes a secret in a plaintext setting, for validation, `ops init` and the output."""
+"""Recognizes a secret in a plaintext setting, for validation, `ops init` and the output.
+
+A value is a secret if it has a URL's password or a private key, if it looks generated, or if its
+name says that it is a password, secret or token. The same goes for each `name=value` inside it.
+A false alarm costs one line in `honeydue:public`, so only the common exceptions are here.
+"""
 
 import re
 from typing import Final
 
 from honeydue.config.models.base import Place
+from honeydue.config.models.texts import texts_in
 
-PUBLIC: Final = "NEXT_PUBLIC_"
-"""Next.js writes these variables into its pages when it is built."""
-SECRET_NAME: Final = (
+PUBLIC_PREFIXES: Final = ("NEXT_PUBLIC_", "VITE_", "PUBLIC_", "EXPO_PUBLIC_")
+"""Frameworks compile these variables into the code that every visitor gets."""
+
+# Names. These patterns see `smtp pass` for both SMTP_PASS and smtpPass.
+
+_NAMES_A_SECRET: Final = re.compile(
+    r"""( pass(word|wd|phrase) | \b(require)?pass | pwd | secret | token  # smtp password 2
+        | (api|secret|private|access|master|encryption|signing)\ ?key     # stripe api key
+        ) [\ \d]* $""",
+    re.VERBOSE,
+)
+HINTS_AT_A_SECRET: Final = (
     r"(?i:pass(?:word|wd|phrase)?|pwd|pw\b|pin\b|secret|token|key|credential|dsn|salt|pepper|hook"
     r"|auth(?!or\b)(?:orization)?|private|licen[sc]e|login$|verify$|signature|\b(?:pat|sig|hmac)\b)"
 )
-HARMLESS_WORD: Final = (
-    r"[A-Za-z][a-z]{0,19}(?:[A-Z][a-z]{2,15}|URL|ID)*|[A-Z]{1,16}|[A-Za-z]{1,5}\d{1,3}"
-    r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
+"""Matches in `cache key` and `slack webhook`, whose values may or may not be secrets."""
+_NAMES_AN_ID: Final = re.compile(
+    r"""publi[cs] | (site|anon)\ ?key                               # stripe publishable key
+      | ( \b(s?id|sha|commit|release|version|digest) | clientid     # oauth client id
+        | path | file | dir | name | user | host | domain | bucket  # tls key file
+        | audience | tenant | prefix | fingerprint | hasher
+        ) s? $""",
+    re.VERBOSE,
 )
-"""Matches a natural-language word or a small number, but not a generated secret."""
-REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_][A-Z0-9_]*\b\}?|%?\{[\w.]+\}|%s\b"
-"""Matches what Kubernetes, a shell or a template replaces with a value."""
 
-_ONLY_FOR_SECRETS: Final = (
-    r"(\bpass|pass(word|wd|phrase)|pwd|secret|token|(api|secret|private|access|master) ?key)[ \d]*$"
+# Values
+
+REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_][A-Z0-9_]*\b\}?|%?\{[\w.]+\}|%s\b"
+"""Matches `$(A)`, `${A}`, `$A`, `{a}` and `%s`, which Kubernetes, a shell or a template fills."""
+HARMLESS_WORD: Final = r"""(?x:
+      [A-Za-z][a-z]{0,19} (?:[A-Z][a-z]{2,15}|URL|ID)*  # word, camelCaseURL
+    | [A-Z]{1,16} | [A-Za-z]{1,5}\d{1,3} | [a-z]\d[a-z] # WORD, sha256, k8s
+    | \d{1,8} (?:[a-z]{0,2}|[KMG]i?B?)                  # 8080, 15m, 2Gi
+)"""
+_PASSWORD_IN_A_URL: Final = re.compile(
+    r"""://[^/\s:\[?]* :(?!\d+[/,?]) ([^\s@]{1,256}) @  # postgres://app:hunter2@db
+      | :([^\s@]{1,256}) @tcp\(                         # app:hunter2@tcp(db), in Go
+      | [?&](?:password|pwd)= ([^\s&;'"]+)              # jdbc:postgresql://db?password=hunter2""",
+    re.VERBOSE | re.IGNORECASE,
 )
-"""Matches the names whose value is a secret even if it is an ordinary word."""
-_ABOUT_A_SECRET: Final = (
-    r"publi[cs]|(site|anon) ?key|(\bid|clientid|path|file|dir|name|user|host|domain|audience"
-    r"|tenant|bucket|prefix|fingerprint|provider|backend|class|hasher|cipher|algorithm)s?$"
+_IS_NO_PASSWORD: Final = re.compile(
+    rf"""{REFERENCE} | .*\$[({{]\w+[)}}].*           # a reference: Bearer $(TOKEN)
+      | \$[({{]\w+([\s:].*)? | [a-z_.]+[(\[]         # code: $(cat file), os.getenv(
+      | [{{`].* | [|>]-?                             # a template, or a section of YAML
+      | [~.]?/[\w./-]* | [\w./-]+\.(pem|key|json)    # a path
+      | .*://.* | [a-z.-]+:\d+                       # an address
+      | (?i: true|false|yes|no|on|off|none|null|auto|(en|dis)abled| )  # a switch, or nothing
+      | -?\d{{1,3}} | (\d{{1,5}}(ms|[smhdk]))+       # a small number, or a duration: 1h30m""",
+    re.VERBOSE | re.DOTALL,
 )
-_NO_SECRET: Final = (
-    r"(?i)|-?[\d.]+[kmsh]?|true|false|yes|no|on|off|none|auto|(en|dis)abled|[a-z.-]+:\d+|arn:\S+"
-    r"|[~.]?/[\w./-]*\.\w+|[\w./-]+\.(pem|key|json)"  # a file
+_PUBLIC_PART: Final = re.compile(
+    r"""-----BEGIN[^-]+-----[^-]+ | \b(ssh|ecdsa)-\S+\ AAAA\S+     # a certificate, a public key
+      | \bsha\d{3}[:-][\w+/=]+                                     # a digest
+      | (?<=://)[\w.-]+(?![^\s/]*@)                                # a URL's host
+      | (?<![\w.-]) [a-z0-9.-]+\.[a-z]{2,6} (?![\w.-])             # any other host
+      | (?<!\S) [~.]?/[\w./-]*\.[a-z]\w{1,3} (?!\S)                # /keys/Key_86R5D9Z3HL.p8
+      | \b(arn:|pk_|price_|prod_)\S+                               # an ID of AWS or Stripe""",
+    re.VERBOSE,
 )
-_PASSWORD: Final = (
-    r"://[^/\s:\[?]*:(?!\d+[/,?])([^\s@]{1,256})@"  # in a URL
-    r"|:([^\s@]{1,256})@tcp\("  # in Go's form for MySQL
-    r"|(?i:password=|pwd=|requirepass )['\"]?([^\s&;'\"]+)"  # in a DSN, a query or a command
+_KNOWN_TOKEN: Final = re.compile(
+    r"""\b(sk_live|gh[opsu]|github_pat|glpat|xox[bp]) [_-] \w{10}  # sk_live_0123456789
+      | [0-9a-f]{8} (-[0-9a-f]{4}){3} -[0-9a-f]{12}                # a UUID, as in a ping URL""",
+    re.VERBOSE | re.IGNORECASE,
 )
-_CREDENTIAL: Final = r"PRIVATE KEY-----|\b(sk_live|gh[opsu]|github_pat|glpat|xox[bp])[_-]\w{10}"
-_PAIR: Final = r"(?<![\w.-])([\w.-]+)\"?(?: ?=|: |:(?=\")) ?[\"']?(?=((?:\w+ )?[^\s&;,\"']{1,256}))"
-"""Matches `name=value` and `name: value` inside a text."""
+_PAIR: Final = re.compile(
+    r"""(?<![\w.-]) (?P<name>[\w.-]+) "?
+        (?: \ ?= | :\  | :(?=") | (?<=requirepass)\  )             # a=b, a: b, "a":"b"
+        \ ? ["']? (?=(?P<value> (?:(?:Bearer|Basic|Token|Bot)\ )? [^\s&;,"'=]{1,256} ))""",
+    re.VERBOSE,
+)
+_OPTION: Final = re.compile(r"(?<!\S)(--[\w.-]+) +[\"']?([^\s\"'-][^\s\"']*)")  # --token abc
 
 
 def is_secret(name: str, text: str) -> bool:
-    """Return True if a variable's value very probably is a secret, or contains one."""
-    if name.startswith(PUBLIC):
-        return False
-    passwords = ["".join(groups) for groups in re.findall(_PASSWORD, text)]
-    if any(not re.fullmatch(f"{REFERENCE}|true|false", password) for password in passwords):
+    """Return True if the text must not be in plaintext. `name` is its variable's, or ""."""
+    if name.startswith(PUBLIC_PREFIXES):
+        return _has_a_password_or_a_key(text)
+    return _looks_secret(name, text)
+
+
+def has_a_secret(place: Place, setting: object) -> bool:
+    """Return True if the output must hide a setting. A public prefix is no exception here."""
+    return any(_looks_secret(text.name, text.value) for text in texts_in(place, setting))
+
+
+def _looks_secret(name: str, text: str) -> bool:
+    if _has_a_password_or_a_key(text):
         return True
-    # A generated password can have `$A` or `%s` by chance.
-    points_elsewhere = re.search(rf"^[~.]?/[\w./-]*$|://|\$[({{]\w+[)}}]|^({REFERENCE})$", text)
-    is_literal = not (points_elsewhere or re.fullmatch(_NO_SECRET, text))
-    if re.search(_CREDENTIAL, text) or (is_literal and re.search(_ONLY_FOR_SECRETS, _words(name))):
-        return True
-    pairs = [(name, text), *re.findall(_PAIR, text)]
-    return any(_is_generated_secret(_words(key), value) for key, value in pairs)
+    for key, value in [*_PAIR.findall(text), *_OPTION.findall(text)]:
+        if _is_secret_value(_words(key), value):
+            return True
+        if _NAMES_AN_ID.search(_words(key)):
+            text = text.replace(value, "ID")  # Without its name, it would look generated.
+    return _is_secret_value(_words(name), text)
 
 
 def _words(name: str) -> str:
-    """Return `smtp pass` for both SMTP_PASS and smtpPass."""
-    return re.sub(r"[\W_]+|(?<=[a-z])(?=[A-Z])", " ", name).lower()
+    return re.sub(r"[\W_]+|(?<=[a-z])(?=[A-Z])", " ", name).lower().strip()
 
 
-def _is_generated_secret(name: str, text: str) -> bool:
-    is_secret_name = re.search(rf"{SECRET_NAME}s?\d*\b", name)
-    if not is_secret_name or re.search(_ABOUT_A_SECRET, name) or re.fullmatch(_NO_SECRET, text):
+def _has_a_password_or_a_key(text: str) -> bool:
+    for groups in _PASSWORD_IN_A_URL.findall(text):
+        if not re.fullmatch(rf"{REFERENCE}|\$\{{\w+:?[-?].*\}}|true|false", "".join(groups)):
+            return True
+    return "PRIVATE KEY-----" in text
+
+
+def _is_secret_value(name: str, value: str) -> bool:
+    is_a_count = name.endswith("token") and re.fullmatch(r"\d{1,7}", value)  # max token
+    is_a_flag = name.startswith("no ")  # psql --no-password app
+    is_exempt = is_a_count or is_a_flag or _IS_NO_PASSWORD.fullmatch(value)
+    if _NAMES_A_SECRET.search(name) and not is_exempt:
+        return True
+    if _NAMES_AN_ID.search(name):
         return False
-    path = "" if "hook" in name else r"\S*"  # Only a webhook's path is its own password.
-    text = re.sub(rf"://[^\s@/]*(/{path}|$)|{REFERENCE}", " ", text)
-    words = re.findall(r"[A-Za-z0-9]{10,}", text)
-    return not all(re.fullmatch(HARMLESS_WORD, word) for word in words)
+    # Only a webhook's URL is its own password. That of a login page may have an ID in it.
+    is_a_page = "hook" not in name and re.fullmatch(r"\w+://[^@]*", value)
+    if re.search(rf"{HINTS_AT_A_SECRET}s?\d*\b", name) and not is_a_page:
+        return _looks_generated(value, shortest=10, symbols="!#$%^*+@&()=")
+    return _looks_generated(value, shortest=20, symbols="!#$%^*+")
 
 
-def has_a_secret(place: Place, value: object) -> bool:
-    """Like `is_secret`, for any single setting. Most have no name that says what they hold."""
-    is_named = place[-2:-1] in (("environment",), ("args",), ("customRequestHeaders",))
-    return isinstance(value, str) and is_secret(str(place[-1]) if is_named else "", value)
+def _looks_generated(text: str, shortest: int, symbols: str) -> bool:
+    """Return True if a part without spaces has that many `symbols` or characters in no word."""
+    text = re.sub(REFERENCE, " ", _PUBLIC_PART.sub(" ", text))
+    for part in re.split(r"[\s,]+", text):
+        words = [word for word in re.findall(r"[A-Za-z0-9]+", part) if len(set(word)) > 1]
+        letters = sum(len(word) for word in words if not re.fullmatch(HARMLESS_WORD, word))
+        if letters + sum(map(part.count, symbols)) >= shortest:
+            return True
+    return bool(_KNOWN_TOKEN.search(text))

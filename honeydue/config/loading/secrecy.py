@@ -26,9 +26,9 @@ def secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -
     if any(names[: len(setting)] == setting[: len(names)] for names in encrypted):
         return "secret"
     parts = [leaf for value in values for leaf in leaves(value, setting)]
-    if any(
-        ("secrets", place[-1]) in encrypted or has_a_secret(place, leaf) for place, leaf in parts
-    ):
+    if any(("secrets", place[-1]) in encrypted for place, _ in parts):
+        return "secret"
+    if any(has_a_secret(setting, value) for value in values):
         return "secret"
     fields = [locate(names_in(place))[1] for place, _ in parts]
     if any(field and is_secret(field) for field in fields):

@@ -6,11 +6,15 @@ from typing import Final
 
 from honeydue.config.changes import Config, leaves, leaves_of_file
 from honeydue.config.loading.messages import QUOTE, locate
-from honeydue.config.loading.yaml_tree import NUMBER, Plain
+from honeydue.config.loading.yaml_tree import NUMBER, CutOff, Plain, resolved
 from honeydue.config.models.base import MAY_BE_OFF, Error, Place, as_text, names_in
 
 _DATE_OF_GO: Final = r"\d{4}-\d\d-\d\d [\d:.]+ [+-]\d{4} \S+"
 _MAY_CHANGE: Final = rf"(?!(0|-?[1-9]\d{{0,14}})$){NUMBER}|True|TRUE|False|FALSE"
+_NO_STRING: Final = (
+    "must be a string, but YAML reads it as a number or a boolean. Any `pulumi config set` "
+    "respells those, such as +15551234567 as 15551234567, and 01234 as 668"
+)
 
 
 def errors(given: Config, spelled: Config) -> Iterator[Error]:
@@ -26,6 +30,11 @@ def errors(given: Config, spelled: Config) -> Iterator[Error]:
         if re.fullmatch(_DATE_OF_GO, str(value)) and not is_quoted:
             cause = "is read as a date, which Pulumi rewrites with a time and a zone"
             yield Error(place, cause, f"restore the date's own spelling, and {QUOTE}")
+        elif isinstance(typed, CutOff) and _is_a_variable(place):
+            cause = "ends before its #, which begins a comment"
+            yield Error(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
+        elif isinstance(resolved(typed), int | float) and _is_a_variable(place):
+            yield Error(place, _NO_STRING, f"check that it is the value you meant, and {QUOTE}")
         elif isinstance(typed, str) and typed != as_text(value) and _is_text(place):
             yield from _difference(place, typed, value)
 
@@ -44,6 +53,16 @@ def _difference(place: Place, typed: str, value: object) -> Iterator[Error]:
         yield Error(place, "begins with !, so YAML reads its first word as a tag", QUOTE)
     elif re.fullmatch(_MAY_CHANGE, typed) and (not isinstance(value, str) or value.isdigit()):
         yield Error(place, "is read as a number or a boolean, which changes its spelling", QUOTE)
+
+
+def _is_a_variable(place: Place) -> bool:
+    """Return True for a variable or a build argument, also in a `patch`."""
+    names = names_in(place)
+    if names[:1] == ("services",):
+        is_patched = names[2:3] == ("patch",) and names[-2:] == ("env", "value")
+        sections = (("environment",), ("preDeploy", "environment"), ("build", "args"))
+        return is_patched or names[2:-1] in sections
+    return names[:-1] == ("environment",)
 
 
 def _is_text(place: Place) -> bool:

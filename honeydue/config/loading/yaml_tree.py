@@ -25,8 +25,18 @@ class LimitError(yaml.YAMLError):
     """The document is too large or too deep."""
 
 
+class DuplicateKeyError(yaml.YAMLError):
+    """A mapping has a key twice. The message omits the key, which may be a pasted secret."""
+
+
 class Plain(str):
     """A value without quotes, as it was typed, even if YAML takes it for a comment or a tag."""
+
+    __slots__ = ()
+
+
+class CutOff(Plain):
+    """A value that a comment without a space follows, as in `12 Main St #400`."""
 
     __slots__ = ()
 
@@ -90,7 +100,9 @@ class _Reader:
         if event.style or event.tag == "tag:yaml.org,2002:str":
             return str(event.value)
         comment = re.compile(r"[ \t]+(#\S+)").match(self._text, end)
-        return Plain(event.value or (comment[1] if comment else ""))
+        if not comment:
+            return Plain(event.value)
+        return CutOff(event.value) if event.value else Plain(comment[1])
 
     def _read_children(self, node: YamlNode, opening: Any, level: int) -> None:
         while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
@@ -105,8 +117,19 @@ class _Reader:
         assert event.end_mark
         node.end = event.end_mark.index if node.is_flow else node.children[-1].end
         items = [child.data for child in node.children]
-        is_a_list = isinstance(opening, yaml.SequenceStartEvent)
-        node.data = items if is_a_list else _mapping(items, opening)
+        if isinstance(opening, yaml.SequenceStartEvent):
+            node.data = items
+        else:
+            node.data = _mapping(items, opening)
+            self._refuse_a_duplicate(node.children[::2])
+
+    def _refuse_a_duplicate(self, keys: list[YamlNode]) -> None:
+        first: dict[str, YamlNode] = {}
+        for key in keys:
+            earlier = first.setdefault(key.data, key)
+            if earlier is not key:
+                lines = [self._text.count("\n", 0, node.start) + 1 for node in (earlier, key)]
+                raise DuplicateKeyError(f"has the same key on lines {lines[0]} and {lines[1]}")
 
 
 def _mapping(items: list[Any], opening: Any) -> dict[str, Any]:

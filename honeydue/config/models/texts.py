@@ -6,7 +6,7 @@ The rules on plaintext secrets, on references and on other databases all judge t
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from honeydue.config.models import variables
 from honeydue.config.models.base import Place
@@ -15,6 +15,8 @@ from honeydue.config.models.settings import Settings
 
 Kind = Literal["secret", "variable", "argument", "command", "healthcheck", "file", "route", "other"]
 """An `argument` is a build's, `route` is a middleware's option, and `other` is in a `patch`."""
+_COMMANDS: Final = ("command", "args", "entrypoint", "preDeploy", "healthcheck")
+_NAMED_VALUE: Final = {"name", "value"}
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,11 @@ def expand(text: GivenText, settings: Settings) -> str:
     return variables.expand(text.value, values)
 
 
+def texts_in(place: Place, setting: object) -> Iterator[GivenText]:
+    """Yield the texts in any raw setting, such as one of a stored release, with their names."""
+    return _nested(place, "other", setting, None)
+
+
 def _texts_of_service(service: Service) -> Iterator[GivenText]:
     place = ("services", service.name)
     yield from _named((*place, "environment"), "variable", service.environment, service)
@@ -79,8 +86,8 @@ def _texts_of_service(service: Service) -> Iterator[GivenText]:
         if file.text is not None:
             yield GivenText((*place, "files", path, "text"), "file", "", file.text, service)
     for index, middleware in enumerate(service.middlewares):
-        yield from _nested((*place, "middlewares", index), "route", "", middleware.spec, service)
-    yield from _nested((*place, "patch"), "other", "", service.patch, service)
+        yield from _nested((*place, "middlewares", index), "route", middleware.spec, service)
+    yield from _nested((*place, "patch"), "other", service.patch, service)
 
 
 def _named(
@@ -102,21 +109,31 @@ def _words(
 
 
 def _nested(
-    place: Place, kind: Kind, name: str, given: object, service: Service
+    place: Place, kind: Kind, given: object, service: Service | None
 ) -> Iterator[GivenText]:
-    """Yield the texts in a middleware or a `patch`."""
-    if isinstance(given, list) and place[-1] in ("command", "args"):
-        is_a_containers = place[-3] in ("containers", "initContainers")
+    """Yield the texts in plain data, such as a middleware or a `patch`."""
+    if isinstance(given, list) and place[-1] in _COMMANDS and not _has_sections(given):
+        is_a_containers = place[-3:-2] in (("containers",), ("initContainers",))
         yield from _words(place, "command" if is_a_containers else kind, given, service)
     elif isinstance(given, list):
         for index, item in enumerate(given):
-            yield from _nested((*place, index), kind, "", item, service)
-    elif isinstance(given, dict) and isinstance(given.get("value"), str) and "name" in given:
+            yield from _nested((*place, index), kind, item, service)
+    elif isinstance(given, dict) and isinstance(place[-1], int) and given.keys() == _NAMED_VALUE:
         kind = "variable" if place[-2] == "env" else kind  # or a probe's header
-        yield GivenText((*place, "value"), kind, str(given["name"]), given["value"], service)
+        yield GivenText((*place, "value"), kind, str(given["name"]), str(given["value"]), service)
     elif isinstance(given, dict):
         for key, item in given.items():
-            is_a_header = str(place[-1]).endswith("Headers")
-            yield from _nested((*place, key), kind, key if is_a_header else "", item, service)
-    elif isinstance(given, str):
-        yield GivenText(place, kind, name, given, service)
+            yield from _nested((*place, key), kind, item, service)
+    elif isinstance(given, str | int):
+        yield GivenText(place, kind, _name_at(place), str(given), service)
+
+
+def _has_sections(items: list[Any]) -> bool:
+    return any(isinstance(item, dict | list) for item in items)
+
+
+def _name_at(place: Place) -> str:
+    """Return the key if it says what the value is. That of `{ secret: NAME }` does not."""
+    parent, key = ["", *map(str, place)][-2:]
+    is_chosen = parent in ("environment", "args") or parent.endswith("Headers")
+    return key if is_chosen or key in ("release", "commit", "zoneId") else ""

@@ -6,20 +6,22 @@ from typing import Final
 
 from honeydue.config.loading.plaintext import (
     HARMLESS_WORD,
-    PUBLIC,
+    HINTS_AT_A_SECRET,
     REFERENCE,
-    SECRET_NAME,
     is_secret,
 )
 from honeydue.config.models.variables import references
 
+NEXT_PUBLIC: Final = "NEXT_PUBLIC_"
+"""Next.js writes these variables into its pages when it is built."""
 COMMENT: Final = r"\s#.*"
 _SHORTEST_SECRET: Final = 4
 """A shorter value, such as that of TOKEN_EXPIRY_DAYS, is a part of other values by chance."""
 _CREDENTIALS: Final = (
     r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
     r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
-    rf"|{SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
+    rf"|{HINTS_AT_A_SECRET}(?![\w.-]*(?i:file|path))"
+    r"[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
 )
 """Matches the syntax around a credential, to catch passwords made of ordinary words."""
 
@@ -39,7 +41,8 @@ def plain_names(
     """Return the names whose values are safe to commit in plaintext.
 
     `variables` and `secrets` are the names that the stack file already has as such. A value is
-    never plain if it may have a comment, or if it contains one of the secrets among `values`.
+    never plain if it may have a comment, or if it contains a recognized secret among `values`.
+    One that is only doubtful does not spread, because it may be a domain that many values have.
     """
     bare = {name: re.sub(COMMENT, "", text).strip(" \t\"'") for name, text in values.items()}
     plain = {
@@ -47,7 +50,11 @@ def plain_names(
         for name, text in bare.items()
         if name not in secrets and _is_plain(name, text, is_variable=name in variables)
     }
-    hidden = [bare[name] for name in bare.keys() - plain if len(bare[name]) >= _SHORTEST_SECRET]
+    hidden = [
+        text
+        for name, text in bare.items()
+        if (name in secrets or is_secret(name, text)) and len(text) >= _SHORTEST_SECRET
+    ]
     return {
         name
         for name in plain
@@ -59,6 +66,8 @@ def _is_plain(name: str, text: str, *, is_variable: bool) -> bool:
     if is_secret(name, text) or references(text):  # Validation would refuse it as a variable.
         return False
     is_path = re.search("(PATH|FILE|DIR)$", name) and text.startswith("/")
-    if is_variable or is_path or name.startswith(PUBLIC) or text in ("true", "false"):
+    if is_variable or is_path or name.startswith(NEXT_PUBLIC) or text in ("true", "false", ""):
         return not re.search(_CREDENTIALS, text)
-    return is_harmless(text) and not re.search(SECRET_NAME, name)
+    # As a secret, the domain would be masked in every line of the logs that has it.
+    is_domain = re.search("(DOMAIN|HOST)$", name) and re.fullmatch(r"[a-z0-9.-]+\.[a-z]+", text)
+    return is_harmless(text) and bool(is_domain or not re.search(HINTS_AT_A_SECRET, name))

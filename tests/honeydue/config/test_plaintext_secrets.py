@@ -3,16 +3,33 @@
 from __future__ import annotations
 
 import shlex
+from pathlib import Path
 
 import pytest
 
 from honeydue.config import changes
 from honeydue.ops.setup.plaintext import plain_names
 from honeydue.release.report.summary import describe_changes
-from tests.support.sample import GONE, Change, both, config, env, problems, settings, with_service
+from tests.support.sample import (
+    FOREIGN,
+    GONE,
+    Change,
+    both,
+    config,
+    env,
+    problems,
+    settings,
+    with_service,
+)
 
 KEY = "xK9fQ2mZ7pLw4vRt"
+LONG = "xK9fQ2mZ7pLw4vRtB8nC3hD6jF1gS5aY"
+UUID = "3f9a1c7b-e02d-4f6a-8c5e-1b7d9a0c2e4f"
 SECRETS = [
+    *(("SECRETS_CIPHER", LONG), ("JWT_SIGNING", LONG), ("SMTP_PASSWORD", "48213957")),
+    *(("PING_URL", f"https://hc-ping.com/{UUID}"), ("SLACK", f"https://x.io/T0A/B0B/{LONG}")),
+    ("APNS_P8_BASE64", "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCk1JR0hBZ0VB"),
+    ("VITE_DB", "postgres://app:hunter2@db/app"),
     *(("STRIPE_API_KEY", f"sk_live_{KEY}"), ("JWT_SIGNING_KEY", f"/{KEY}+x="), ("SALT", KEY)),
     *(("SMTP_PASSWORD", "correct horse"), ("PGPASSWORD", "hunter2"), ("smtpPass", "Pa$Sword")),
     *(("GH_TOKEN", "abcd-efgh-ijkl"), ("SECRET_KEY_BASE", "0123456789abcdef" * 4)),
@@ -30,6 +47,10 @@ SECRETS = [
     *(("REDIS_ARGS", "--requirepass hunter2"), ("GITHUB_PAT", KEY), ("AUTH_HEADER", f"Bot {KEY}")),
 ]
 HARMLESS = [
+    *(("GIT_SHA", "3f9a1c7be0" * 4), ("TENANT_ID", UUID), ("PLAN", f"price_{LONG}")),
+    *(("VITE_API_KEY", LONG), ("PUBLIC_MAP_TOKEN", LONG), ("EXPO_PUBLIC_SECRET", LONG)),
+    *(("S3", f"https://{'3f9a1c7b' * 4}.r2.cloudflarestorage.com"), ("EXPIRE_TOKEN", "1h30m")),
+    ("BACKUP", 'PGPASSWORD="$(cat /run/secrets/db)" psql --no-password app'),
     *(("MAX_TOKEN", "4096"), ("REQUIRE_PASSWORD", "True"), ("TOKEN_TTL", "15m"), ("PASSWORD", "")),
     *(("APNS_KEY_ID", "86R5D9Z3HL"), ("OAUTH_CLIENT_ID", KEY), ("CACHE_KEY_PREFIX", "honeydue")),
     *(("PASSWORD_HASHER", "argon2id"), ("AUTH0_DOMAIN", f"dev-{KEY}.auth0.com"), ("BYPASS", "all")),
@@ -84,6 +105,11 @@ def test_a_public_variable_and_a_reference_pass() -> None:
     "fields",
     [
         {"command": ["serve", f"--api-token={KEY}"]},
+        {"command": ["serve", "--password", "hunter2"]},
+        {"command": ["sh", "-c", "serve --password hunter2"]},
+        {"files": {"/etc/kratos.yml": {"text": f"secrets:\n  cookie:\n    - {LONG}\n"}}},
+        {"patch": {"containers": [{"name": "api", "env": [{"name": "PASS", "value": "hunter2"}]}]}},
+        {"middlewares": [{"headers": {"customRequestHeaders": {"X-Token": "hunter2"}}}]},
         {"preDeploy": ["migrate", "postgres://app:hunter2@db/app"]},
         {"files": {"/etc/app.yaml": {"text": f"smtp:\n  password: {KEY}\n"}}},
     ],
@@ -91,6 +117,20 @@ def test_a_public_variable_and_a_reference_pass() -> None:
 def test_a_secret_in_a_command_or_a_file_is_refused(fields: dict[str, object]) -> None:
     (problem,) = problems(with_service("api", **fields))
     assert "plaintext" in problem.cause
+    assert ("Traefik" in problem.fix) == ("middlewares" in fields)
+    *_, path, entry = shlex.split(problem.fix.splitlines()[-1])
+    assert path == "honeydue:public[0]"
+    assert not problems(with_service("api", **fields), config("public", [entry]))
+    assert problems(with_service("api", **fields), config("public", ["services.admin", "OTHER"]))
+    for name, new in fields.items():
+        ((_, line),) = describe_changes({f"honeydue:services.api.{name}": (None, new)}, ())
+        assert line.endswith("will be added")
+
+
+def test_an_id_in_a_file_and_an_images_digest_pass() -> None:
+    files = {"/etc/a.yml": {"text": f"client_id: {LONG}\npassword:\n  enabled: true\n"}}
+    patch = {"containers": [{"name": "proxy", "image": f"proxy:1@sha256:{'3f9a1c7b' * 8}"}]}
+    assert not problems(with_service("api", files=files, patch=patch))
 
 
 @pytest.mark.parametrize("name", ["MAIL_TOKEN", "SECRET_KEY"])
@@ -162,6 +202,15 @@ AS_A_FILE = with_service("api", files={"/key": {"secret": "SECRET_KEY"}})
         both(AS_A_FILE, with_service("api", command=["$(SECRET_KEY)"])),
         both(AS_A_FILE, with_service("api", environment={"B2_APP_KEY": "$(B2_APP_KEY)-2"})),
         env("SESSION_SECRET", "$(SECRET_KEY)"),
+        with_service("api", files={"/etc/a.yml": {"text": "cookie_secret: $(SECRET_KEY)"}}),
+        with_service("api", healthcheck="/health/$(BASE_URL)"),
+        with_service(
+            "api", middlewares=[{"headers": {"customRequestHeaders": {"X-A": "$(SECRET_KEY)"}}}]
+        ),
+        with_service(
+            "api",
+            patch={"containers": [{"name": "proxy", "image": FOREIGN, "args": ["$(BASE_URL)"]}]},
+        ),
         config("secrets.DSN", "postgres://app:$(POSTGRES_PASSWORD)@db/app"),
     ],
 )
@@ -180,10 +229,29 @@ def test_a_reference_that_would_stay_literal_is_refused(change: Change) -> None:
         with_service("api", environment={"BASE_URL": "$(BASE_URL)/v2"}),
         both(AS_A_FILE, with_service("api", environment={"SECRET_KEY": "$(SECRET_KEY)"})),
         config("secrets.RANDOM", "a$(B)c"),
+        with_service("api", files={"/run.sh": {"text": "echo $(date) $(UNKNOWN) ${BASE_URL}"}}),
+        with_service("api", patch={"containers": [{"name": "api", "args": ["$(BASE_URL)"]}]}),
+        with_service("api", command=["sh", "-c", "DO $$$$ x $$$$; $$(date) $$HOME $SECRET_KEY"]),
+        env("TEMPLATE", "${UNKNOWN}"),
     ],
 )
 def test_a_reference_that_resolves_passes(change: Change) -> None:
     assert not problems(change)
+
+
+@pytest.mark.parametrize("text", ["${SECRET_KEY}", "$SECRET_KEY", "${SECRET_KEY:-none}"])
+@pytest.mark.parametrize(
+    "path", ["environment", "secrets", "services.api.environment", "services.api.build.args"]
+)
+def test_a_reference_in_composes_spelling_is_refused(path: str, text: str) -> None:
+    (problem,) = problems(config(f"{path}.SESSION_SECRET", text))
+    assert "write $(SECRET_KEY)" in problem.fix
+
+
+@pytest.mark.parametrize("field", ["command", "entrypoint", "preDeploy"])
+def test_dollars_that_kubernetes_would_halve_are_refused(field: str) -> None:
+    (problem,) = problems(with_service("api", **{field: ["psql", "-c", "DO $$BEGIN END$$;"]}))
+    assert "$$$$" in problem.fix
 
 
 def test_an_imported_reference_becomes_a_secret_because_that_stays_literal() -> None:
@@ -195,3 +263,9 @@ def test_alerts_and_backups_need_an_explicit_choice(path: str) -> None:
     (problem,) = problems(config(path, GONE))
     assert f"honeydue:{path} false" in problem.fix
     assert not problems(config(path, False))
+
+
+@pytest.mark.parametrize("file", [".gitignore", "honeydue/template/.gitignore"])
+def test_git_ignores_keys_and_env_files(file: str) -> None:
+    lines = (Path(__file__).parents[3] / file).read_text().splitlines()
+    assert {"*.p8", "*.env", ".env*"} <= set(lines)

@@ -13,6 +13,7 @@ from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
+from honeydue.errors import OpsError
 from tests.support.sample import (
     GONE,
     Change,
@@ -115,8 +116,74 @@ def test_a_date_that_pulumi_would_change_is_refused() -> None:
         parse("prod", given, spelled={"honeydue:environment": {"API_VERSION": "2024-06-20"}})
 
 
-def test_other_numbers_need_no_quotes(tmp_path: Path) -> None:
-    assert validate(tmp_path, "environment.OFFSET", "-10").environment["OFFSET"] == "-10"
+@pytest.mark.parametrize("spelling", ["15551234567", "-10", "true"])
+@pytest.mark.parametrize(
+    "path", ["environment.A", "services.api.environment.A", "services.api.build.args.A"]
+)
+def test_a_variable_must_be_a_string(tmp_path: Path, path: str, spelling: str) -> None:
+    with pytest.raises(SettingsError, match=r"(?s)\.A\n.*respells.*check.*in quotes"):
+        validate(tmp_path, path, spelling)
+    validate(tmp_path, path, f'"{spelling}"')
+
+
+@pytest.mark.parametrize("path", ["environment.A", "services.api.build.args.A"])
+def test_a_variable_that_a_hash_cuts_off_is_refused(tmp_path: Path, path: str) -> None:
+    with pytest.raises(SettingsError, match=r"(?s)\.A\n.*before its #.*in quotes"):
+        validate(tmp_path, path, "12 Main St #400\n")
+    validate(tmp_path, path, "12 Main St # the office\n")
+    validate(tmp_path, path, '"12 Main St" #400\n')
+
+
+@pytest.mark.parametrize(
+    "text", ["*/5 * * * *", "@daily", "Re: hello", "%Y-%m", ">=5", '"Anna" <a@b.io>', "[a] b"]
+)
+def test_a_value_that_breaks_the_syntax_needs_quotes(tmp_path: Path, text: str) -> None:
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text(f"config:\n  honeydue:environment:\n    A: {text}\n    B: b\n")
+    with pytest.raises(OpsError, match=r"line 3 .* put it in quotes"):
+        stack_file.load(file)
+
+
+def test_quotes_are_not_suggested_for_bad_indentation(tmp_path: Path) -> None:
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text("config:\n  honeydue:environment:\n    A: a\n     B: b\n")
+    with pytest.raises(OpsError, match="correct the file's syntax"):
+        stack_file.load(file)
+
+
+def test_a_duplicate_key_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "Pulumi.prod.yaml"
+    file.write_text('config:\n  honeydue:environment:\n    A: a\n    B: b\n    "A": c\n')
+    with pytest.raises(OpsError, match="same key on lines 3 and 5"):
+        stack_file.load(file)
+
+
+def test_a_secret_named_secure_is_refused_and_hides_no_neighbour() -> None:
+    given = changed(config("secrets.secure", "its value"))
+    file = {"honeydue:secrets": {"secure": {"secure": "v1:a"}, "SECRET_KEY": "plaintext"}}
+    with pytest.raises(SettingsError, match=r"(?s)SECRET_KEY\n.*not encrypted.*secure\n.*rename"):
+        parse("prod", given, written=file, spelled=file)
+    assert len(parse("prod", given, written=file, spelled=file, in_use=[given]).warnings) == 2
+
+
+def test_a_misspelled_key_of_the_move_is_refused_unless_the_config_is_a_stored_one() -> None:
+    move = config("move", {"kubeconfig": "old.yaml", "sssl": "full", "users": "old", "workers": {}})
+    (problem,) = problems(move)
+    assert (problem.setting, problem.fix[:17]) == ("honeydue:move.sssl", "did you mean ssl?")
+    assert settings(move)
+
+
+def test_only_honeydue_needs_all_of_its_b2_variables() -> None:
+    assert problems(env("B2_ENDPOINT", GONE))
+    assert not problems(env("B2_ENDPOINT", GONE), config("dns.zone", "acme.io"))
+
+
+def test_a_list_of_domains_is_a_placeholder_only_if_each_is_one() -> None:
+    assert not problems(env("BLOCKED", "example.com,mailinator.com"))
+    assert problems(env("ALLOWED_HOSTS", "example.com, www.example.com"))
+
+
+def test_a_quantity_needs_no_quotes(tmp_path: Path) -> None:
     assert validate(tmp_path, "services.api.stopSeconds", "1_000")
 
 

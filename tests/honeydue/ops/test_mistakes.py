@@ -107,7 +107,8 @@ def test_a_long_number_keeps_its_digits(prod: FakeProduction) -> None:
     program.up({"environment.APP_ID": 109876543210987654})
     prod.ops("status")
     assert "APP_ID" not in prod.output
-    assert prod.stack.settings.checked().environment["APP_ID"] == "109876543210987654"
+    settings = prod.stack.settings.checked(program.history.in_use)
+    assert settings.environment["APP_ID"] == "109876543210987654"
 
 
 def test_an_unknown_commit_is_reported(prod: FakeProduction) -> None:

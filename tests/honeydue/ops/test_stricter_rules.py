@@ -59,6 +59,40 @@ def test_an_unchanged_value_is_refused_once_another_change_makes_it_a_mistake() 
     assert len(parse("prod", file, spelled={}, in_use=[deployed, file]).warnings) == 3
 
 
+def test_a_deployed_number_is_a_warning_until_it_changes(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({"environment.WORKERS": 4})
+    program.edit({"environment.OTHER": "hotfix"})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    (warning,) = prod.stack.settings.checked(program.history.in_use).warnings
+    assert warning.place == ("environment", "WORKERS")
+
+    program.edit({"environment.WORKERS": 5})
+    prod.refuses("deploy --settings-only --yes", "must be a string")
+
+
+def test_a_duplicate_key_blocks_no_rollback(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({})
+    program.up({"release": "bbbbbbb"})
+    prod.file.write_text(prod.file.read_text().replace('"backups":', '"backups": 0, "backups":'))
+    prod.refuses("deploy --settings-only --yes", "has the same key")
+    assert prod.ops("rollback --yes") == 0
+    assert program.running() == "aaaaaaa"
+
+
+def test_the_list_of_public_values_survives_a_rollback(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({})
+    program.edit({"environment.MAP_TOKEN": "for-everyone", "public": ["MAP_TOKEN"]})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert "for-everyone" not in prod.output
+
+    assert prod.ops("rollback --yes") == 0
+    program.edit({"environment.MAP_TOKEN": "another"})
+    assert prod.ops("deploy --settings-only --yes") == 0
+
+
 OLD = "xK9fQ2mZ7pLw4vRt"
 
 

@@ -65,7 +65,10 @@ def test_an_unquoted_text_arrives_as_typed_or_needs_quotes(production: Productio
     sections = [("\n" + " " * 10).join([section, *lines]) for section in SECTIONS]
     settings.file.write_text("\n".join(["config:", *sections]))
     names = Counter(setting.rpartition(".")[2] for setting in refused(production))
-    assert names == {f"CHANGED_{n}": len(SECTIONS) for n in range(len(CHANGED))}
+    expected = {f"CHANGED_{n}": len(SECTIONS) for n in range(len(CHANGED))}
+    for text in ("587", "-10", "0", "true", "109876543210987654"):
+        expected[f"KEPT_{KEPT.index(text)}"] = 2  # A variable must be a string, unlike a header.
+    assert names == expected
     arrived = {place[-1]: str(text).lower() for place, text in changes.leaves(settings.decrypted())}
     assert [arrived[f"KEPT_{n}"] for n in range(len(KEPT))] == list(KEPT)
 
@@ -268,7 +271,7 @@ def test_a_file_without_settings_gets_its_first(tmp_path: Path, text: str) -> No
 
 def test_a_duplicate_key_is_refused_with_its_line(production: Production) -> None:
     production.stack.settings.file.write_text(f"{FILE}    ZIP: again\n")
-    with pytest.raises(OpsError, match=r'line 17: mapping key "ZIP" already defined'):
+    with pytest.raises(OpsError, match=r"the same key on lines \d+ and 17"):
         production.stack.load()
 
 

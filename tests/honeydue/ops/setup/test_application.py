@@ -213,10 +213,11 @@ def test_an_env_file_is_imported_as_kubectl_reads_it_and_only_the_rest_is_asked_
         "DB_MAX_OPEN_CONNS": '"8"',
         "GREETING": "good morning # everybody",
         "CODE": "xK9fQ2mZ=",
+        "FCM_SERVER_KEY": "",
         "APNS_TOPIC": "com.honeydue.app",
     }
     assert expected.items() <= values.items()
-    assert not values.keys() & {"PORT", "FCM_SERVER_KEY"}
+    assert "PORT" not in values
     for name in ("api", "worker"):
         mounts = [path for path in mounts_of(settings, name) if "apns" in path]
         assert mounts == ["/run/apns/key.p8"]
@@ -245,6 +246,13 @@ def test_a_value_that_may_contain_a_secret_is_not_written_in_plaintext(
     name, _, text = lines.splitlines()[-1].partition("=")
     if not name.startswith("NEXT_PUBLIC_"):
         assert values_of(new)[name] == text
+
+
+def test_an_empty_value_replaces_the_shipped_one_unless_it_is_required(new: FakeProduction) -> None:
+    asked = init(new, "CORS_ALLOWED_ORIGINS=\nDEBUG=false\nEMAIL_HOST=\nSECRET_KEY=\nDB_PORT=")
+    assert {"EMAIL_HOST", "SECRET_KEY"} <= set(asked)
+    assert (values_of(new)["CORS_ALLOWED_ORIGINS"], values_of(new)["DB_PORT"]) == ("", "5432")
+    assert "replace the stack file's values: CORS_ALLOWED_ORIGINS\n" in new.output
 
 
 def test_an_imported_name_is_a_variable_or_a_secret_but_never_both(new: FakeProduction) -> None:
@@ -333,4 +341,4 @@ def test_kubectl_reads_the_same_values(tmp_path: Path) -> None:
     create = ["create", "configmap", "test", f"--from-env-file={file}", "--dry-run=client"]
     printed = subprocess.check_output([KUBERNETES.bin / "kubectl", *create, "-ojson"])
     data = json.loads(printed)["data"]
-    assert env_file.read(file) == {name: text for name, text in data.items() if text}
+    assert env_file.read(file) | {"FROM_THE_SHELL": ""} == data

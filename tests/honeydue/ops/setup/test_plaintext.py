@@ -1,6 +1,6 @@
 import pytest
 
-from honeydue.ops.setup.plaintext import is_harmless
+from honeydue.ops.setup.plaintext import is_harmless, plain_names
 
 
 @pytest.mark.parametrize(
@@ -31,3 +31,14 @@ def test_a_possible_secret_is_not_written_in_plaintext(text: str) -> None:
 )
 def test_a_usual_argument_stays_readable(text: str) -> None:
     assert is_harmless(text)
+
+
+def test_only_a_recognized_secret_spreads_to_other_values() -> None:
+    values = {
+        "AUTH_COOKIE_DOMAIN": "acme.io",
+        "AUTH_REALM": "acme",
+        "SUPPORT": "support@acme.io",
+        "DB_PASSWORD": "horse",
+        "OPTIONS": "horse,fast",
+    }
+    assert plain_names(values, variables=[], secrets=[]) == {"AUTH_COOKIE_DOMAIN", "SUPPORT"}

@@ -1,0 +1,93 @@
+"""The rule of mistakes.py about secrets in plaintext. plaintext.py recognizes them."""
+
+import re
+import shlex
+from collections.abc import Iterator
+
+from honeydue.config.changes import short_name
+from honeydue.config.loading.messages import key, remove_command, set_command
+from honeydue.config.loading.plaintext import is_secret
+from honeydue.config.models.base import Error, Place
+from honeydue.config.models.service_config import ALL
+from honeydue.config.models.settings import Settings
+from honeydue.config.models.texts import GivenText, list_texts
+from honeydue.errors import NEXT_LINE
+
+
+def errors(settings: Settings) -> Iterator[Error]:
+    """Yield an error for each secret in plaintext, unless `honeydue:public` lists it."""
+    found = [
+        text
+        for text in list_texts(settings)
+        if text.kind != "secret"
+        and is_secret(text.name, text.value)
+        and not _is_listed_as_public(text, settings)
+    ]
+    places = [text.place for text in found]
+    is_alone = len({_entry_for(text) for text in found}) == 1
+    for text in found:
+        steps = (
+            _how_to_encrypt(text, places, settings),
+            "If it is a real secret and was ever committed, replace it at its issuer",
+            f"If it is no secret: {_how_to_list(text, settings, is_alone=is_alone)}",
+        )
+        yield Error(text.place, "looks like a secret, but is in plaintext", NEXT_LINE.join(steps))
+
+
+def _is_listed_as_public(text: GivenText, settings: Settings) -> bool:
+    """An entry is the text's name, its place, or a place that contains it."""
+    entries = {text.name}
+    for length in range(2, len(text.place) + 1):
+        place = text.place[:length]
+        entries |= {short_name(key(place)), ".".join(map(str, place))}
+    return any(short_name(entry) in entries for entry in settings.public)
+
+
+def _entry_for(text: GivenText) -> str:
+    """Return the narrowest entry of `honeydue:public` that survives a reordered list."""
+    if text.name and not text.name.startswith("-"):
+        return text.name
+    return short_name(key(text.place[:-1] if isinstance(text.place[-1], int) else text.place))
+
+
+def _how_to_list(text: GivenText, settings: Settings, *, is_alone: bool) -> str:
+    """Commands for several entries would overwrite each other, or leave a gap in the list."""
+    entry = _entry_for(text)
+    if is_alone:
+        return set_command(settings.stack, ("public", len(settings.public)), shlex.quote(entry))
+    return f"add {entry} to the list honeydue:public in Pulumi.{settings.stack}.yaml"
+
+
+def _how_to_encrypt(text: GivenText, places: list[Place], settings: Settings) -> str:
+    """Return how to turn this text into a secret, without undoing the other `places`' fixes."""
+    if text.kind == "route":
+        return (
+            "Traefik can take a header's value from no secret, so let the application set or check "
+            "it. For a login, use a basicAuth middleware"
+        )
+    if text.kind == "healthcheck":
+        return 'store it in honeydue:secrets, and write "$NAME" in a CMD-SHELL health check'
+    if text.kind == "file":
+        return "store the whole file in honeydue:secrets, and mount it with { secret: NAME }"
+    if text.kind not in ("variable", "argument") or "patch" in text.place[2:3]:
+        return "store it in honeydue:secrets, list it in the service's `secrets`, and write $(NAME)"
+
+    stack, place, name = settings.stack, text.place, text.name
+    taken = [*settings.secrets, *settings.environment, *(other[-1] for other in places)]
+    if place[0] == "services" and taken.count(name) > 1:
+        name = "_".join(str(part).upper() for part in place[1:] if part != "environment")
+    name = re.sub(r"\W", "_", name)
+    store = set_command(stack, ("secrets", name), "", secret=True)
+    if place[0] == "environment":
+        return f"{store} && {remove_command(stack, place)}"
+    if text.kind == "argument":
+        mount = (
+            f"list it in build.secrets, and use RUN --mount=type=secret,id={name},env={place[-1]}"
+        )
+        return f"{store} && {remove_command(stack, place)}{NEXT_LINE}Then {mount}"
+    steps = [store, set_command(stack, place, shlex.quote(f"$({name})"))]
+    if (listed := settings.services[str(place[1])].secrets) != ALL:
+        own = [other for other in places if other[:2] == place[:2] and other[-2] == "environment"]
+        index = len(listed) + own.index(place)
+        steps.append(set_command(stack, (*place[:2], "secrets", index), name))
+    return " && ".join(steps)
