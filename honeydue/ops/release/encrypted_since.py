@@ -23,18 +23,18 @@ def paths(file: Config, release: Config, history: History) -> list[str]:
     secrets = [entry for config in configs for entry in (config.get(SECRETS) or {}).items()]
 
     def is_encrypted(path: str, new: object) -> bool:
-        for place, leaf in changes.leaves(new, tuple(changes.short_name(path).split("."))):
+        setting = tuple(changes.short_name(path).split("."))
+        for place, leaf in changes.leaves(new, setting):
             if place[-2:-1] in (("environment",), ("args",)) and place[-1] in added:
                 return True
             if isinstance(leaf, str) and leaf in added.values():
                 return True
-            if has_a_secret(place, leaf):
-                is_kept = any(
-                    name == place[-1] or str(text) in str(leaf) for name, text in secrets if text
-                )
-                if is_kept or "$(" in str(value(file, path)):
-                    return True
-        return False
+            is_kept = any(
+                name == place[-1] or str(text) in str(leaf) for name, text in secrets if text
+            )
+            if is_kept and has_a_secret(place, leaf):
+                return True
+        return has_a_secret(setting, new) and "$(" in str(value(file, path))
 
     change = changes.difference(file, release_settings.with_release(file, release))
     return [

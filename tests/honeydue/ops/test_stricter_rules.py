@@ -125,6 +125,15 @@ def test_a_rollback_keeps_a_services_reference_to_a_secret(prod: FakeProduction,
     assert (program.running(url), program.running("secrets.MQ")) == ("amqp://app:$(MQ)@mq", new)
 
 
+def test_a_rollback_keeps_the_reference_that_follows_an_option(prod: FakeProduction) -> None:
+    program, command = FakeProgram(prod), "services.api.command"
+    program.up({command: ["serve", "--password", "walnut"]})
+    program.up({command: ["serve", "--password", "$(MQ)"], "secrets.MQ": secure("another")})
+
+    assert prod.ops("rollback --yes") == 0
+    assert "walnut" not in prod.output + prod.file.read_text()
+
+
 def test_a_rollback_asks_before_a_replaced_secret_returns_as_a_variable(
     prod: FakeProduction,
 ) -> None:
