@@ -15,7 +15,7 @@ import pytest
 
 from honeydue.config import operation
 from honeydue.config.overrides import OVERRIDES
-from honeydue.ops import cli
+from honeydue.ops import cli, frame
 from honeydue.production.k3s.releases import CARRIED
 from honeydue.release.history.store import STASH
 from tests.support.fake_production import DECLINED, HOST, LOCKED, NODES, FakeProduction
@@ -321,6 +321,23 @@ def test_a_command_has_its_effect_only_with_consent_and_skips_no_safeguard(
     assert not skipped(prod)
 
 
+WITHOUT_A_PLAN: Final = {"run", "database psql", "database backup", "database verify", "init"}
+"""The commands that start a pod of their own, or write the stack file, and change nothing else."""
+
+
+@pytest.mark.parametrize("name", [name for name in COMMANDS if name not in WITHOUT_A_PLAN])
+def test_a_command_changes_production_only_through_the_safe_sequence(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """With --yes, only a command that has its own copy of the sequence could pass this refusal."""
+    command = command_line(name, "--yes", "--allow-danger")
+    with EXAMPLES[name].scenario(prod):
+        with monkeypatch.context() as patch:
+            patch.setattr(frame, "_ask", lambda *_: False)
+            prod.changes_nothing(command)
+        assert prod.ops(command) == 0
+
+
 @pytest.mark.parametrize("name", commands_with("--break-lock"))
 def test_only_break_lock_passes_the_lock_of_another_command(
     prod: FakeProduction, name: str
@@ -363,6 +380,7 @@ def test_an_option_skips_only_its_own_safeguard(
     [
         ("deploy", operation.NO_MIGRATION, "no_migration"),
         ("repair", operation.NO_SCAN, "no_scan"),
+        ("rebuild", operation.NO_SCAN, "no_scan"),
         ("rollback", operation.NO_VERIFY, "no_verify"),
         ("repair", operation.NO_VERIFY, "no_verify"),
     ],

@@ -89,11 +89,20 @@ def test_no_server_is_erased_that_could_not_pull_an_image(prod: FakeProduction) 
     prod.refuses(REPLACE, "unable to pull")
 
 
+UNVERIFIED_K3S = {"honeydue:k3s": f"{CARRIED.version}@sha256:{0:064}"}
+
+
+def test_an_edit_at_the_prompt_does_not_change_the_k3s_that_is_installed(
+    prod: FakeProduction,
+) -> None:
+    command = "nodes replace honeydue-2"
+    assert prod.ops(command, typed=["y"], meanwhile=lambda: prod.edit(UNVERIFIED_K3S)) == 0
+    assert prod.all("servers")["honeydue-2"]["user_data"] == user_data("honeydue-2")
+
+
 def test_no_server_is_erased_to_install_a_k3s_that_was_not_verified(prod: FakeProduction) -> None:
-    edit = {"honeydue:k3s": f"{CARRIED.version}@sha256:{0:064}"}
-    assert prod.ops("nodes replace honeydue-2", typed=["y"], meanwhile=lambda: prod.edit(edit)) == 1
-    assert "honeydue:k3s was changed" in prod.output
-    assert (prod.events, prod.in_dns()) == ([], NODES)
+    prod.edit(UNVERIFIED_K3S)
+    prod.refuses(REPLACE, "does not match the published one")
 
 
 def test_no_server_is_erased_if_another_manager_fails_during_the_drain(

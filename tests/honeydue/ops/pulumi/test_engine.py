@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from pulumi import automation
 
 from honeydue.errors import OpsError
 from honeydue.ops.pulumi.failures import StalePlanError, UpdateError
@@ -90,3 +91,43 @@ def test_an_update_whose_lock_was_broken_does_not_cancel_the_next_one(prod: Fake
         prod.stack.engine.up(RunRequest(), message="mine")
 
     assert prod.pulumi.lock == "ben@desktop (pid 1)"
+
+
+def test_a_failed_update_does_not_cancel_a_run_that_has_just_begun(prod: FakeProduction) -> None:
+    """That run has taken the lock that ours released, and has not written its revision yet."""
+
+    def fail() -> None:
+        prod.pulumi.lock = "ben@desktop (pid 1)"
+        raise OpsError("api: dial tcp 10.0.0.9:5432: i/o timeout")
+
+    prod.pulumi.during_update = fail
+
+    with pytest.raises(OpsError, match="i/o timeout"):
+        prod.stack.engine.up(RunRequest(), message="mine")
+
+    assert prod.pulumi.lock == "ben@desktop (pid 1)"
+
+
+@pytest.mark.parametrize(
+    "stderr",
+    [
+        "error: there was a problem deleting the lock at s3://state/.pulumi/locks/1.json, manual "
+        "clean up may be required: dial tcp: no such host",
+        "error: failed to complete update: performing HTTP request: dial tcp: no such host",
+    ],
+    ids=["a bucket", "Pulumi Cloud"],
+)
+def test_a_lock_that_pulumi_could_not_release_is_removed_although_the_backend_is_back(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, stderr: str
+) -> None:
+    def up(*_: object, program: Callable[[], None], **__: object) -> None:
+        program()
+        prod.pulumi.lock = "the failed update (pid 1)"
+        raise automation.CommandError(automation.CommandResult("", stderr, 255))
+
+    monkeypatch.setattr(automation.Stack, "up", up)
+
+    with pytest.raises(OpsError):
+        prod.stack.engine.up(RunRequest(), message="mine")
+
+    assert not prod.pulumi.lock
