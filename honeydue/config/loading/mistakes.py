@@ -16,9 +16,16 @@ from ipaddress import ip_network
 from typing import Final
 
 from honeydue.config.changes import Config, leaves, leaves_of_file, short_name, value
-from honeydue.config.loading import keys, limits, plaintext_mistakes, reference_mistakes, spelling
-from honeydue.config.loading.messages import remove_command, set_command
-from honeydue.config.models import other_databases, services, validators
+from honeydue.config.loading import (
+    databases,
+    keys,
+    limits,
+    plaintext_mistakes,
+    reference_mistakes,
+    spelling,
+)
+from honeydue.config.loading.messages import remove_command
+from honeydue.config.models import services, validators
 from honeydue.config.models.alerts import SAFEGUARDS, unconfigured_warnings
 from honeydue.config.models.base import UNKNOWN, Error, Place
 from honeydue.config.models.move import RETIRED_KEYS, Move
@@ -93,28 +100,10 @@ def in_settings(settings: Settings) -> Iterator[Error]:
     yield from plaintext_mistakes.errors(settings)
     yield from reference_mistakes.errors(settings)
     yield from _safeguards(settings)
-    yield from in_databases(settings)
+    yield from databases.errors(settings)
     for service in settings.services.values():
         yield from _service(service)
         yield from _allow_lists(service)
-
-
-def in_databases(settings: Settings) -> Iterator[Error]:
-    """Check that no database is left without a backup by mistake."""
-    if not settings.database.backups:
-        return
-    for name in other_databases.unlisted(settings):
-        place = ("database", "others", name)
-        steps = (
-            f"to back it up: {set_command(settings.stack, place, 'true')}",
-            f"if it is not yours to back up: {set_command(settings.stack, place, 'false')}",
-        )
-        cause = f"is missing: the secret {name} has the URL of a database that is not backed up"
-        yield Error(place, cause, NEXT_LINE.join(steps))
-    for name in settings.secrets.keys() - other_databases.backed_up(settings).keys():
-        if settings.database.others.get(name):
-            form = "postgres://USER:PASSWORD@HOST:PORT/NAME, with a percent-encoded password"
-            yield Error(("secrets", name), f"cannot be backed up: it must be like {form}")
 
 
 def _safeguards(settings: Settings) -> Iterator[Error]:

@@ -1,21 +1,39 @@
-"""Finds the PostgreSQL databases besides the main one, by their URLs in the secrets."""
+"""Finds the PostgreSQL databases besides the main one, by their addresses in the secrets."""
 
-import re
-from typing import Final
-from urllib.parse import parse_qsl, unquote, urlsplit
+from typing import NamedTuple
 
+from honeydue.config.models import postgres_addresses
 from honeydue.config.models.database import DEFAULTS, Connection
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 
-_URL: Final = re.compile(r"\b(postgres|postgresql|postgis)(\+\w+)?://[^\s\"]*[^\s\"']")
-"""A secret may be the URL, perhaps with a driver's name, or a file that has it."""
+
+class Address(NamedTuple):
+    """What identifies a database."""
+
+    host: str
+    port: str
+    name: str
+
+    @staticmethod
+    def of(connection: Connection) -> "Address":
+        host, port, name = (connection.get(part, "") for part in Address._fields)
+        return Address(host.lower(), port, name)
 
 
 def backed_up(settings: Settings) -> dict[str, Connection]:
     """Return the direct connections by secret. After a rollback, a listed one may be missing."""
-    wanted = settings.database.others
-    return {name: found for name, found in _all(settings).items() if found and wanted.get(name)}
+    if not (settings.database.backups and "host" in settings.connection):  # checks.py reports it.
+        return {}
+    chosen = {}
+    for name, text in sorted(settings.secret_values.items()):
+        if not settings.database.others.get(name):
+            continue
+        # A file may have the main database's address too.
+        found = sorted(connections_in(text, settings), key=lambda entry: is_main(entry, settings))
+        if found and all(found[0][part] for part in (*Address._fields, "user")):
+            chosen[name] = found[0]
+    return chosen
 
 
 def connection(settings: Settings, other: str) -> Connection:
@@ -27,48 +45,82 @@ def connection(settings: Settings, other: str) -> Connection:
     return known[other]
 
 
-def unlisted(settings: Settings) -> list[str]:
-    """Return the secrets whose database is neither backed up nor excluded."""
-    covered = list(map(_address, [settings.direct_connection, *backed_up(settings).values()]))
+def in_secrets(settings: Settings) -> dict[str, list[Connection]]:
+    """Return each secret that points to other databases than the main one, with those."""
+    by_secret = {}
+    for name, text in sorted(settings.secret_values.items()):
+        found = connections_in(text, settings)
+        if others := [entry for entry in found if not is_main(entry, settings)]:
+            by_secret[name] = others
+    return by_secret
+
+
+def decided(settings: Settings) -> set[Address]:
+    """Return the addresses of the other databases that are backed up or excluded."""
+    found = list(backed_up(settings).values())
+    for name, connections in in_secrets(settings).items():
+        if settings.database.others.get(name) is False:
+            found += connections
+    return set(map(Address.of, found))
+
+
+def undecided(settings: Settings) -> list[str]:
+    """Return the secrets with a database that is neither backed up nor excluded."""
+    if not settings.database.backups:
+        return []
+    known = decided(settings)
     return [
         name
-        for name, found in _all(settings).items()
-        if name not in settings.database.others and _address(found) not in covered
+        for name, connections in in_secrets(settings).items()
+        if settings.database.others.get(name) is not False
+        if not known.issuperset(map(Address.of, connections))
     ]
 
 
-def _address(connection: Connection) -> tuple[str, ...]:
-    return tuple(connection.get(part, "") for part in ("host", "port", "name"))
+def unlisted(settings: Settings) -> list[str]:
+    """Return the secrets that need an entry in honeydue:database.others."""
+    return [name for name in undecided(settings) if name not in settings.database.others]
 
 
-def _all(settings: Settings) -> dict[str, Connection]:
-    if not settings.database.backups or "host" not in settings.connection:  # checks.py reports it.
-        return {}
-    urls = {name: _URL.search(text) for name, text in sorted(settings.secret_values.items())}
-    return {name: _connection(settings, url[0]) for name, url in urls.items() if url}
+def missing(settings: Settings) -> list[str]:
+    """Return the secrets that should be backed up, but that this release does not have."""
+    if not settings.database.backups:
+        return []
+    listed = settings.database.others
+    return sorted(name for name in listed if listed[name] and name not in settings.secrets)
 
 
-def _connection(settings: Settings, url: str) -> Connection:
-    """Return {} for an unusable URL. libpq cannot read them all: it refuses a driver's options."""
-    try:
-        parts = urlsplit(url)
-        port = str(parts.port or DEFAULTS["port"])
-    except ValueError:
-        return {}
-    query = dict(parse_qsl(parts.query))
+def is_main(connection: Connection, settings: Settings) -> bool:
+    return Address.of(connection) == Address.of(settings.direct_connection)
+
+
+def is_same(first: Connection, second: Connection) -> bool:
+    """Return True if both lead to one database, although one may go through its pooler.
+
+    A pooler has another host or port, and at some vendors another user, but never differs in all.
+    """
+    shared = {part for part in first if first[part] and first[part] == second.get(part)}
+    return "name" in shared and bool(shared & {"host", "user", "password"})
+
+
+def connections_in(text: str, settings: Settings) -> list[Connection]:
+    """Return a connection for each address in a text."""
+    return [connection_of(found, settings) for found in postgres_addresses.find(text)]
+
+
+def connection_of(given: postgres_addresses.Parameters, settings: Settings) -> Connection:
+    """Complete libpq's parameters, and bypass the main database's pooler."""
     found = {
-        "host": query.get("host", parts.hostname or ""),
-        "port": query.get("port", port),
-        "name": query.get("dbname", unquote(parts.path[1:])),
-        "user": query.get("user", unquote(parts.username or "")),
-        "sslMode": query.get("sslmode", "require"),
+        "host": given["host"],
+        "port": given.get("port") or DEFAULTS["port"],
+        "name": given["dbname"],
+        "user": given.get("user", ""),
+        "password": given.get("password", ""),
+        "sslMode": given.get("sslmode", "require"),
     }
-    if not all(found.values()):
-        return {}
-    found["password"] = query.get("password", unquote(parts.password or ""))
     main, direct = settings.connection, settings.direct_connection
-    if (found["host"], found["port"]) == (main["host"].lower(), main["port"]):
+    if "host" in main and (found["host"].lower(), found["port"]) == Address.of(main)[:2]:
         found |= {"host": direct["host"], "port": direct["port"]}
-    if found["host"] == direct["host"] or query.get("sslrootcert", "system") != "system":
+    if found["host"] == direct.get("host") or given.get("sslrootcert", "system") != "system":
         found["ca"] = settings.database.ca or ""
     return found

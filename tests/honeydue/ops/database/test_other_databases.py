@@ -9,11 +9,15 @@ from typing import Final
 import httpx2
 import pytest
 
+from honeydue.config.models.variables import expand
 from honeydue.production.application.database.jobs import object_name
+from honeydue.release.workloads.database_runs import Exit
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource, secure
+from tests.support.fake_switch import Damaged
 from tests.support.fake_workloads import Jobs, OneOffPods, add_database
+from tests.support.sample import FOREIGN
 
 URL: Final = "postgres://kratos:its-password@id.vendor.net/accounts?max_conns=20"
 SETTING: Final = "honeydue:database.others.DSN"
@@ -142,3 +146,124 @@ def test_a_rollback_to_a_revision_without_the_secret_works_and_so_does_the_hotfi
     assert prod.ops("rollback --yes --allow-danger") == 0
     assert prod.setting("honeydue:secrets.DSN") is None
     assert prod.ops("deploy ccccccc --yes") == 0
+
+
+def test_a_deployed_assembled_address_blocks_no_hotfix_but_status_warns(
+    prod: FakeProduction,
+) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({})
+    assembled = "postgres://$(POSTGRES_USER):$(POSTGRES_PASSWORD)@$(DB_HOST)/accounts"
+    kratos = {"image": FOREIGN, "secrets": "all", "environment": {"DSN": assembled}}
+    program.edit({"services.kratos": kratos})
+    prod.refuses("deploy --settings-only --yes", "not backed up")
+
+    program.up({"services.kratos": kratos})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    assert prod.ops("rollback --yes") == 0
+    assert prod.ops("deploy ccccccc --yes") == 0
+    (found,) = (found for found in prod.findings() if found["symptom"] == "no backup")
+    assert "honeydue:database.others.KRATOS_DSN true" in found["fix"]
+
+
+@pytest.mark.parametrize("name", ["cost$$2027", "$(PGPASSWORD)"])
+def test_a_restored_databases_name_arrives_as_it_was_typed(
+    prod: FakeProduction, jobs: Jobs, name: str
+) -> None:
+    assert prod.ops(f"database restore latest {name} --yes") == 0
+    assert expand(jobs.variables[0]["INTO"], {"PGPASSWORD": "its-password"}) == name
+
+
+# Behind a pooler
+
+POOLED: Final = URL.replace("id.", "id-pooler.")
+
+
+def use_the_pooler(prod: FakeProduction) -> None:
+    """The services get POOLED_DSN, which is excluded."""
+    excluded = "honeydue:database.others.POOLED_DSN"
+    prod.edit({"honeydue:secrets.POOLED_DSN": secure(POOLED), excluded: False})
+
+
+def test_a_rollback_that_ends_the_backups_warns_and_so_does_status(prod: FakeProduction) -> None:
+    add_database(prod)
+    use_the_pooler(prod)
+    FakeProgram(prod).up({})
+    prod.edit({"honeydue:secrets.DSN": secure(URL), SETTING: True})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+
+    assert prod.ops("rollback --yes") == 0
+    assert "the database of DSN will no longer be backed up" in prod.output
+    assert prod.ops("deploy ccccccc --yes") == 0
+    (found,) = (found for found in prod.findings() if found["symptom"] == "no backup")
+    assert "--secret --path honeydue:secrets.DSN" in found["fix"]
+
+
+@pytest.mark.usefixtures("jobs")
+def test_a_restore_names_every_secret_that_must_change(prod: FakeProduction) -> None:
+    use_the_pooler(prod)
+    unrelated = "honeydue:database.others.PARTNER"
+    prod.edit({"honeydue:secrets.PARTNER": secure("postgres://a:b@c/accounts"), unrelated: False})
+    assert prod.ops("database restore latest copy --of DSN --yes") == 0
+    assert "put it into DSN and POOLED_DSN, and deploy" in prod.output
+
+
+def test_a_backup_through_a_pooler_asks_for_a_second_secret(
+    prod: FakeProduction, jobs: Jobs
+) -> None:
+    jobs.condition, respond = "Failed", prod.network.kubernetes
+    state = {"terminated": {"exitCode": int(Exit.POOLER)}}
+    status = {"name": "dump", "state": state, "image": "", "imageID": ""}
+
+    def fail_as_a_pooler(request: httpx2.Request) -> httpx2.Response:
+        response = respond(request)
+        for pod in prod.cluster.pods:
+            if pod["metadata"]["name"] == "job":
+                pod["status"]["containerStatuses"] = [status | {"ready": False, "restartCount": 0}]
+        return response
+
+    prod.network.kubernetes = fail_as_a_pooler
+    assert prod.ops("database backup --of DSN") == 1
+    assert f"{SETTING}_DIRECT true" in prod.output
+    assert "directHost" not in prod.output
+
+
+# Migrations
+
+
+def upgrade_the_identity_server(prod: FakeProduction, **fields: object) -> int:
+    """Return the revision before the upgrade, which migrates only the database of DSN."""
+    program = Damaged(prod).program
+    program.meanwhile = lambda: None
+    old, new = (f"oryd/kratos:v{number}@sha256:{number * 64}" for number in "12")
+    listed = {"secrets.DSN": secure(URL), "database.others.DSN": True}
+    program.up({"services.kratos": {"image": old, **fields}, **listed})
+    before = program.history.revisions[-1].number
+    program.up({"services.kratos.image": new})
+    return before
+
+
+@pytest.mark.parametrize("command", ["rollback", "database switch restored --to"])
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"secrets": ["DSN"], "preDeploy": ["migrate"]},
+        {"secrets": "all", "preDeploy": ["migrate"]},
+        {"secrets": ["DSN"]},
+    ],
+)
+def test_a_return_across_another_databases_migration_says_that_it_stays(
+    prod: FakeProduction, command: str, fields: dict[str, object]
+) -> None:
+    before = upgrade_the_identity_server(prod, **fields)
+    assert prod.ops(f"{command} {before} --dry-run") == 0
+    assert "other databases keep today's data, with any later migration: DSN" in prod.output
+    assert "preceded it" not in prod.output
+
+
+def test_a_migration_of_the_main_database_still_names_its_backup(prod: FakeProduction) -> None:
+    before = upgrade_the_identity_server(prod, secrets=["POSTGRES_PASSWORD"], preDeploy=["migrate"])
+    assert prod.ops(f"rollback {before} --dry-run") == 0
+    assert f"Backup {prod.stack.history().revisions[-1].backup} preceded it" in prod.output
+    assert "other databases" not in prod.output

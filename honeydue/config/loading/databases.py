@@ -1,0 +1,245 @@
+"""The rule of mistakes.py that every PostgreSQL address is the main one, backed up, or excluded.
+
+Only this rule sees references expanded. The result may have secrets, so no message quotes it.
+"""
+
+import re
+import shlex
+from collections.abc import Collection, Iterator, Mapping
+from itertools import chain
+from typing import Final, NamedTuple
+
+from honeydue import suggest
+from honeydue.config.loading.messages import key, remove_command, set_command
+from honeydue.config.models import other_databases, variables
+from honeydue.config.models.base import Error, Place
+from honeydue.config.models.database import Connection
+from honeydue.config.models.other_databases import Address
+from honeydue.config.models.service_config import ALL
+from honeydue.config.models.services import Service
+from honeydue.config.models.settings import Settings
+from honeydue.config.models.texts import GivenText, expand, list_texts
+from honeydue.errors import NEXT_LINE
+
+_OF_A_SHELL: Final = re.compile(
+    r"""
+    \$ (?: \{ (?P<braced>\w+) (?: :?- (?P<default>[^}]*) )? \}  # ${DB_PORT:-5432}
+         | (?P<bare>\w++) )                                     # $DB_HOST
+    (?!@)  # A password is no part of the address, and its characters could break the URL.
+    """,
+    re.VERBOSE,
+)
+_IN_PARTS: Final = {
+    "POSTGRES_DB": {"POSTGRES_HOST": "POSTGRES_PORT", "DB_HOST": "DB_PORT"},
+    "PGDATABASE": {"PGHOST": "PGPORT"},
+}
+"""Each variable with a database's name, and those that may have its host and its port."""
+_LOOPBACK: Final = ("localhost", "127.0.0.1")
+_URL_FORM: Final = "postgres://USER:PASSWORD@HOST:PORT/NAME, with a percent-encoded password"
+
+
+class Use(NamedTuple):
+    """Another database's address, outside of the secrets."""
+
+    place: Place
+    connection: Connection
+    is_in_parts: bool = False
+    """True if several variables give it, so that no secret can replace the one at `place`."""
+
+
+def errors(settings: Settings) -> Iterator[Error]:
+    """Check that no database is left without a backup by mistake."""
+    if settings.database.backups:
+        yield from _in_secrets(settings)
+        yield from _outside_of_secrets(settings)
+
+
+def _in_secrets(settings: Settings) -> Iterator[Error]:
+    stack, listed = settings.stack, settings.database.others
+    backed_up, undecided = other_databases.backed_up(settings), other_databases.undecided(settings)
+    for name in sorted(settings.secrets):
+        place = ("database", "others", name)
+        if listed.get(name) and name not in backed_up:
+            yield Error(("secrets", name), f"cannot be backed up: it must be like {_URL_FORM}")
+        elif name in undecided and name in listed:
+            cause = "has the addresses of several databases, but only the first is backed up"
+            fix = "give each further one a secret of its own, as in:" + NEXT_LINE
+            yield Error(("secrets", name), cause, fix + _explain_storing(stack, f"{name}_2"))
+        elif name in undecided:
+            steps = (
+                f"to back it up: {set_command(stack, place, 'true')}",
+                f"if it is not yours to back up: {set_command(stack, place, 'false')}",
+            )
+            cause = f"is missing: the secret {name} has the URL of a database that is not backed up"
+            yield Error(place, cause, NEXT_LINE.join(steps))
+
+
+def _outside_of_secrets(settings: Settings) -> Iterator[Error]:
+    """Check the addresses that no secret has. One that a secret has too is judged there."""
+    known = list(chain.from_iterable(other_databases.in_secrets(settings).values()))
+    uses = {
+        use.place: use
+        for use in _find_uses(settings)
+        if not any(_leads_to(use.connection, connection) for connection in known)
+    }
+    replaced = [place for place, use in uses.items() if _is_replaceable(use)]
+    for place, use in uses.items():
+        name = _name_a_secret(use, settings)
+        edits = _refer_to_secret(place, name, replaced, settings) if place in replaced else []
+        given = "the variable's whole value" if edits else "the database's URL"
+        purpose = f"backups are listed by a secret's name, so store {given}, without references:"
+        fix = purpose + NEXT_LINE + _explain_storing(settings.stack, name, *edits)
+        yield Error(place, "points to another database, which is not backed up", fix)
+
+
+def _leads_to(used: Connection, known: Connection) -> bool:
+    """Return True if both are one database.
+
+    A service may have only the database's name, and get its host in a way that we do not know.
+    """
+    if not used["host"]:
+        return used["name"] == known.get("name")
+    return Address.of(used) == Address.of(known)
+
+
+# The fixes
+
+
+def _explain_storing(stack: str, name: str, *edits: str) -> str:
+    """Return the commands that store a database's URL as a secret, and back that up."""
+    store = set_command(stack, ("secrets", name), "", secret=True)
+    listing = set_command(stack, ("database", "others", name), "true")
+    otherwise = "If the database is not yours to back up, write false instead of true"
+    return " && ".join((store, *edits, listing)) + NEXT_LINE + otherwise
+
+
+def explain_resuming(stack: str, name: str) -> str:
+    """Return the fix for a listed secret that the deployed release is missing."""
+    store = set_command(stack, ("secrets", name), "", secret=True)
+    forget = remove_command(stack, ("database", "others", name))
+    deploy = suggest.ops("deploy", settings_only=True)
+    steps = (
+        f"to back it up again: {store} && {deploy}",
+        f"if no service uses that database any more: {forget} && {deploy}",
+    )
+    return NEXT_LINE.join(steps)
+
+
+def _is_replaceable(use: Use) -> bool:
+    """Return True for a variable that has the whole address."""
+    return use.place[-2] == "environment" and not use.is_in_parts
+
+
+def _name_a_secret(use: Use, settings: Settings) -> str:
+    """Return an unused name. A service's own DATABASE_URL must not reach those with all secrets."""
+    if use.place[0] == "environment":
+        return str(use.place[-1])
+    parts = use.place[1:] if _is_replaceable(use) else (use.place[1], "database_url")
+    name = re.sub(r"\W", "_", "_".join(str(part) for part in parts if part != "environment"))
+    name = name.upper()
+    while name in settings.secrets or name in settings.environment:
+        name += "_2"
+    return name
+
+
+def _refer_to_secret(
+    place: Place, name: str, replaced: list[Place], settings: Settings
+) -> list[str]:
+    """Return the commands that take a variable from a secret, and undo no other `replaced` one."""
+    if place[0] == "environment":
+        return [remove_command(settings.stack, place)]
+    commands = [set_command(settings.stack, place, shlex.quote(f"$({name})"))]
+    if (listed := settings.services[str(place[1])].secrets) != ALL:
+        index = len(listed) + [other for other in replaced if other[:2] == place[:2]].index(place)
+        commands.append(set_command(settings.stack, (*place[:2], "secrets", index), name))
+    return commands
+
+
+# Who uses which database
+
+
+def others_of(services: Collection[Service], settings: Settings) -> list[str]:
+    """Return the secrets and settings that give these services another database."""
+    in_secrets = other_databases.in_secrets(settings)
+    names = in_secrets.keys() & chain.from_iterable(map(settings.secrets_of, services))
+    in_use = list(chain.from_iterable(in_secrets[name] for name in names))
+    places: set[Place] = {("services", service.name) for service in services}
+    gets_shared = any(service.secrets == ALL for service in services)
+    for use in _find_uses(settings):
+        is_given = gets_shared if use.place[0] == "environment" else use.place[:2] in places
+        if is_given and not any(_leads_to(use.connection, connection) for connection in in_use):
+            names.add(key(use.place))
+    return sorted(names)
+
+
+def find_mentions(other: str, settings: Settings) -> list[str]:
+    """Return each secret and setting that has the name of the database backed up as `other`."""
+    direct = other_databases.connection(settings, other)
+    names = [other]  # Behind a pooler, the services use another secret than the backups.
+    for name, connections in other_databases.in_secrets(settings).items():
+        if any(other_databases.is_same(direct, connection) for connection in connections):
+            names.append(name)
+    for use in _find_uses(settings):
+        if _leads_to(use.connection, direct) or other_databases.is_same(direct, use.connection):
+            names.append(key(use.place))
+    return list(dict.fromkeys(names))
+
+
+def _find_uses(settings: Settings) -> Iterator[Use]:
+    """Yield the addresses of other databases that the plaintext settings have or assemble."""
+    for text in list_texts(settings):
+        if text.kind == "secret":
+            continue
+        values = _variables_beside(text, settings)
+        for use in (*_find_whole(text, values, settings), *_find_parts(text, values, settings)):
+            # Prisma and others need a URL to build, but a build has no database of its own.
+            is_a_dummy = text.kind == "argument" and use.connection["host"] in _LOOPBACK
+            if not (is_a_dummy or _leads_to(use.connection, settings.direct_connection)):
+                yield use
+
+
+def _variables_beside(text: GivenText, settings: Settings) -> dict[str, str]:
+    """Return the variables and secrets of the pod that gets this text, as its container does."""
+    if not (pod := text.service):
+        return settings.environment | settings.secret_values
+    values = settings.values_of(pod)
+    for name, value in pod.environment.items():
+        values[name] = expand(GivenText((), "variable", name, value, pod), settings)
+    return values
+
+
+def _find_whole(text: GivenText, values: Mapping[str, str], settings: Settings) -> Iterator[Use]:
+    """Yield the addresses in a text, but none that it only takes over from another variable."""
+    expanded = expand(text, settings)
+    names = variables.references(text.value)
+    names += [found["braced"] or found["bare"] for found in _OF_A_SHELL.finditer(expanded)]
+    referenced = "\n\n".join(values.get(name, "") for name in names if name != text.name)
+    taken_over = set(map(Address.of, other_databases.connections_in(referenced, settings)))
+    for connection in other_databases.connections_in(_as_in_a_shell(expanded, values), settings):
+        if Address.of(connection) not in taken_over:
+            yield Use(text.place, connection)
+
+
+def _as_in_a_shell(text: str, values: Mapping[str, str]) -> str:
+    """Replace the references that a script, or the application itself, would."""
+
+    def replace(found: re.Match[str]) -> str:
+        return values.get(found["braced"] or found["bare"], found["default"] or found[0])
+
+    return _OF_A_SHELL.sub(replace, text)
+
+
+def _find_parts(text: GivenText, values: Mapping[str, str], settings: Settings) -> Iterator[Use]:
+    """Yield the database that a service's own POSTGRES_DB, or its own host for that, selects."""
+    if text.kind != "variable" or not (pod := text.service):
+        return
+    if pod.is_pre_deploy_job and text.name == "DB_HOST":  # Another rule has the better fix.
+        return
+    values = {**values, text.name: expand(text, settings)}
+    for name, ports in _IN_PARTS.items():
+        host = next((variable for variable in ports if variable in values), "")
+        is_only_the_host = text.name == host and name not in pod.environment
+        if values.get(name) and (text.name == name or is_only_the_host):
+            port = values.get(ports[host], "") if host else ""
+            given = {"host": values.get(host, ""), "port": port, "dbname": values[name]}
+            yield Use(text.place, other_databases.connection_of(given, settings), is_in_parts=True)
