@@ -2,14 +2,17 @@
 
 import json
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Final
 from urllib.parse import quote, quote_plus
 
 Mask = Callable[[str], str]
 _LONG_WORD: Final = re.compile(r"[\w+/-]{16,}")
-_CREDENTIALS: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
+_CREDENTIALS: Final = re.compile(r"://([^\s/:@]*):[^\s/@]+(?=@)")
 _GO_ESCAPES: Final = str.maketrans({"&": r"\u0026", "<": r"\u003c", ">": r"\u003e"})
+_GROUPED_LETTERS: Final = 6
+"""Secrets rarely share a longer beginning, and a regular expression cannot nest without limit."""
 
 
 def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
@@ -24,14 +27,32 @@ def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
     words = _LONG_WORD.findall(text.replace("://", " "))  # A masked `//` would hide the URL.
     parts = {line for line in lines if len(line) >= shortest}.union(words)
     forms = {form for part in parts for form in _encodings(part)}
-    known = re.compile("|".join(map(re.escape, sorted(forms, key=len, reverse=True))))
+    known = re.compile(_any_of(forms, _GROUPED_LETTERS))
 
     def mask(output: str) -> str:
         if parts:
             output = known.sub("[secret]", output)
-        return _CREDENTIALS.sub(r"\1:[secret]", output)
+        return _CREDENTIALS.sub(r"://\1:[secret]", output)
 
     return mask
+
+
+def _any_of(texts: Iterable[str], depth: int) -> str:
+    """Return a regular expression that matches the longest of these texts at a position.
+
+    The texts are grouped by their first `depth` letters, as in `a(?:b|c)` for `ab|ac`. Otherwise
+    every position of a log would be compared with every secret.
+    """
+    if not depth:
+        return "|".join(map(re.escape, sorted(texts, key=len, reverse=True)))
+    endings: dict[str, list[str]] = defaultdict(list)
+    for text in texts:
+        endings[text[:1]].append(text[1:])
+    choices = []
+    for letter in sorted(endings, reverse=True):  # A text that ends here is the last choice.
+        rest = _any_of(endings[letter], depth - 1) if letter else ""
+        choices.append(f"{re.escape(letter)}(?:{rest})")
+    return "|".join(choices)
 
 
 def _encodings(value: str) -> set[str]:

@@ -1,6 +1,11 @@
 """One rule hides secrets, whether a pod or a build has printed them."""
 
+import re
+from urllib.parse import quote
+
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from honeydue.local.masking import mask_of
 
@@ -21,3 +26,16 @@ URL = "pg://[secret]:[secret]@b"
 )
 def test_what_is_masked(secret, printed, shown):
     assert mask_of([secret])(printed) == shown
+
+
+@given(st.lists(st.text("ab.(", min_size=1, max_size=9)), st.text("ab.( ", max_size=30))
+def test_of_secrets_that_begin_alike_the_longest_is_masked(secrets, printed):
+    forms = {*secrets, *map(quote, secrets)}
+    one_by_one = "|".join(map(re.escape, sorted(forms, key=len, reverse=True)))
+    expected = re.sub(one_by_one, "[secret]", printed) if secrets else printed
+    assert mask_of(secrets, shortest=1)(printed) == expected
+
+
+def test_many_secrets_that_each_extend_the_last_are_masked():
+    mask = mask_of("x" * length for length in range(6, 600))
+    assert mask(f"a {'x' * 599} b {'x' * 6} c xxxxx") == "a [secret] b [secret] c xxxxx"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import re
 import threading
+import tracemalloc
 from collections.abc import Iterator
 from unittest import mock
 
@@ -148,3 +149,25 @@ def test_a_crash_that_is_both_the_current_and_the_previous_log_is_shown_once(pro
     title, lines = re.findall(r"(?s)(--- container .*?)\n(.*)", file.read_text())[0]
     file.write_text(f"{file.read_text()}{title}, before its last restart\n{lines}")
     assert shown(prod, "api") == shown(prod, "api --previous") == ["panic"]
+
+
+def test_grep_holds_only_the_saved_logs_of_one_moment_in_memory(prod: FakeProduction) -> None:
+    add_log(prod, "api-1")
+    restart(prod)
+    prod.cluster.pods.clear()
+    (file,) = local_folder().glob("*-pods.log")
+    with file.open("w") as saved:
+        for second in range(40):
+            saved.write(f"--- container api-{second} of api (image)\n")
+            saved.writelines(log_line(f"{second:02}.{line:06}", "x" * 2000) for line in range(100))
+            saved.write(log_line(f"{second:02}.9", f"error {second}"))
+    assert shown(prod, "api --grep error") == [f"error {second}" for second in range(40)]
+    assert "Showing 40 of 4040 lines" in prod.output
+
+    tracemalloc.start()
+    try:
+        assert prod.run("logs api --grep error") == 0  # `ops` would search the file for secrets.
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < file.stat().st_size / 3
