@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import re
-import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 import pytest
 
 from rehearsal.cluster.processes import Supervised
+from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries, cache
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_switch import SWITCH, Damaged
+
+PASSWORD: Final = "a-made-up-password"
 
 
 @pytest.fixture
@@ -35,7 +39,7 @@ def test_a_resumed_switch_keeps_and_names_the_one_copy(
     assert prod.ops(ending) == 0
     (copy,) = copies(prod)
     assert (copy.read_text(), copy.stat().st_mode & 0o777) == ("REDIS with tasks\n", 0o600)
-    assert f"--dbfilename {copy.name}" in prod.output
+    assert str(copy) in prod.output
 
 
 @pytest.mark.parametrize("failure", ["echo REDIS; exit 1", "echo NOAUTH"])
@@ -49,33 +53,53 @@ def test_redis_is_not_emptied_without_a_complete_copy(
 
 
 @contextmanager
-def serving(socket: Path, command: str) -> Iterator[str]:
-    """Run this redis-server on a socket, and yield the redis-cli that connects to it."""
-    words = [*shlex.split(command), "--port", "0", "--unixsocket", str(socket)]
-    log = socket.with_suffix(".log")
-    server = Supervised("redis", words, log=log, environment={"PATH": binaries.path()}).start()
+def serving(folder: Path) -> Iterator[dict[str, str]]:
+    """Run a Redis on a loopback address of its own, and yield the variables of a Redis pod."""
+    address = ".".join(map(str, [127, *os.getpid().to_bytes(3)]))
+    words = ["redis-server", "--bind", address, "--dir", str(folder), "--requirepass", PASSWORD]
+    words += ["--save", "", "--repl-diskless-sync-delay", "0"]
+    log = folder / "log"
+    variables = {"PATH": binaries.path(), "REDISCLI_AUTH": PASSWORD}
+    server = Supervised("redis", words, log=log, environment=variables).start()
     try:
         server.wait_until(lambda: log.exists() and "Ready to accept" in log.read_text())
-        yield f"env PATH={binaries.path()} redis-cli -s {socket}"
+        yield variables | {"DATA": str(folder), "SERVICE": address}
     finally:
         server.stop()
 
 
 @pytest.mark.gate
 @pytest.mark.usefixtures("damaged")
-def test_the_printed_command_opens_the_copy_of_a_real_redis(
+def test_the_pages_steps_put_a_task_back_into_a_real_redis(
     prod: FakeProduction, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    def output(command: str) -> str:
-        return subprocess.check_output(shlex.split(command), text=True).strip()
-
+    page = (REPOSITORY / "docs/database.md").read_text()
+    section = page.partition("## Put a task back into Redis")[2].partition("\n## ")[0]
+    upload, *in_the_pod = re.findall(r"(?s)```sh\n(.*?)```", section)
     cache.make(binaries.SERVERS)
     folder = tmp_path_factory.mktemp("redis")
-    live = f"redis-server --dir {folder} --save '' --repl-diskless-sync-delay 0"
-    with serving(folder / "live", live) as cli:
-        output(f"{cli} RPUSH tasks remind")
-        prod.install_tool("kubectl", f'until [ $1 = redis-cli ]; do shift; done; shift; {cli} "$@"')
+    with serving(folder) as variables:
+
+        def run(script: str) -> str:
+            words = ["sh", "-c", script]
+            return subprocess.check_output(words, env=variables, text=True, timeout=60).strip()
+
+        cli = f"redis-cli -h {variables['SERVICE']}"
+        for task in ("wanted", "other"):
+            run(f"{cli} HSET asynq:{{default}}:t:{task} msg remind")
+            run(f"{cli} ZADD asynq:{{default}}:scheduled 1800000000 {task}")
+        login = f"env PATH={binaries.path()} REDISCLI_AUTH={PASSWORD} {cli}"
+        script = f'until [ $1 = redis-cli ]; do shift; done; shift; {login} "$@"'
+        prod.install_tool("kubectl", script)
         assert prod.ops(SWITCH) == 0
-        assert output(f"{cli} DBSIZE") == "0"
-    with serving(folder / "copy", re.findall("redis-server .*", prod.output)[0]) as cli:
-        assert output(f"{cli} LRANGE tasks 0 -1") == "remind"
+        assert run(f"{cli} DBSIZE") == "0"
+        run(f"{cli} ZADD asynq:{{default}}:scheduled 1900000000 new")
+
+        (copy,) = copies(prod)
+        run(upload.strip().splitlines()[0].partition(" -- ")[2].replace("FILE", str(copy)))
+        run("ID=wanted\n" + "".join(in_the_pod))
+
+        queue = run(f"{cli} ZRANGE asynq:{{default}}:scheduled 0 -1 WITHSCORES")
+        assert queue.split() == ["wanted", "1800000000", "new", "1900000000"]
+        assert run(f"{cli} HGET asynq:{{default}}:t:wanted msg") == "remind"
+    assert not list(folder.glob("copy.rdb"))
