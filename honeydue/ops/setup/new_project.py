@@ -1,6 +1,7 @@
 """Writes the uv project that pins this package, and refreshes its copy of the pages."""
 
 import csv
+import os
 import re
 import shlex
 from importlib import metadata
@@ -11,7 +12,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 from uv import find_uv_bin
 
 from honeydue.errors import OpsError
-from honeydue.local import installation, processes
+from honeydue.local import installation, processes, uv_project
 
 PACKAGE: Final = Path(__file__).parents[2]
 """Only a wheel has `docs/` and `requirements.lock` in it. scripts/build_hooks.py adds them."""
@@ -30,6 +31,7 @@ def create(folder: Path) -> None:
         if file.is_file() and (file is folder or file.read_bytes() != template[file.name]):
             fix = "use a new directory. In an existing project, run `ops init` without one"
             raise OpsError(f"a project needs a directory of its own, but there is {file}", fix)
+    uv_project.require_no_workspace(folder)
     _write_missing(folder, template)
     refresh_pages(folder)
     if "vcs_info" in source:
@@ -41,13 +43,15 @@ def create(folder: Path) -> None:
     print(f"Installing {pin}", flush=True)
     # As constraints, the tested versions start the lock without limiting a later upgrade.
     add = ("add", "--quiet", f"--constraints={PACKAGE / 'requirements.lock'}", pin)
-    variables = {"UV_PROJECT_ENVIRONMENT": ".venv"}
+    variables = {"UV_PROJECT": ".", "UV_PROJECT_ENVIRONMENT": ".venv"}  # not the shell's
     with processes.started(find_uv_bin(), *add, variables=variables, cwd=folder) as uv:
         if uv.wait():
             fix = "rerun the command. A private Git URL needs SSH or a credential helper"
             raise OpsError("uv could not install the project, for the reason above", fix)
     print("Wrote the project. Describe your services in its Pulumi.prod.yaml, then run:")
     print(f"    cd {name} && git init && source .venv/bin/activate")
+    if os.environ.get("UV_PROJECT_ENVIRONMENT"):  # A later `uv sync` would not reach .venv.
+        print("    unset UV_PROJECT_ENVIRONMENT")
     print("    ops install-pulumi && pulumi login && ops init")
 
 

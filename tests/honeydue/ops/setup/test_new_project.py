@@ -19,11 +19,16 @@ from hatchling.builders.wheel import WheelBuilder
 from packaging.requirements import Requirement
 from uv import find_uv_bin
 
+from honeydue import __version__
+from honeydue.errors import OpsError
 from honeydue.local import installation
+from honeydue.local.uv_project import find_unsynced
 from honeydue.ops import cli
+from honeydue.ops.pulumi.project import find as find_project
 from honeydue.ops.setup import new_project
 from rehearsal.home import REPOSITORY
 from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
 from tests.support.scripts import fake_tools
 from tests.support.shipped import NEUTRAL, TEMPLATE
 from tests.support.texts import messages
@@ -224,3 +229,81 @@ def test_an_upgrade_refreshes_only_the_copied_pages(prod: FakeProduction, projec
 
     assert files(docs) == shipped | own
     assert not (prod.folder / ".gitea").exists()  # The operator may have deleted the workflow.
+
+
+# The project's own lock and virtualenv
+
+
+@pytest.mark.usefixtures("origin")
+@pytest.mark.parametrize(
+    "members", ["packages/*", "./packages/infra/", "packages/**", "*", "apps/*"]
+)
+def test_a_member_of_a_uv_workspace_is_refused_until_it_is_excluded(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], members: str
+) -> None:
+    folder, workspace = tmp_path / "shop/packages/infra", tmp_path / "shop/pyproject.toml"
+    folder.mkdir(parents=True)
+    workspace.write_text(f'[tool.uv.workspace]\nmembers = ["{members}"]\n')
+    shutil.copy(new_project.PACKAGE / "template/pyproject.toml", folder)
+    root = subprocess.check_output([find_uv_bin(), "workspace", "dir"], cwd=folder, text=True)
+    shutil.rmtree(folder)
+
+    if Path(root.strip()) != folder:
+        assert init(folder) == 1
+        assert 'add "packages/infra" to `exclude`' in capsys.readouterr().err
+        assert not folder.exists()
+        workspace.write_text(f'{workspace.read_text()}exclude = ["packages/infra"]\n')
+    assert init(folder) == 0
+
+
+def test_the_advice_syncs_the_projects_own_virtualenv(
+    project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("UV_PROJECT_ENVIRONMENT", "/the/applications/virtualenv")
+    monkeypatch.chdir(project)
+    with pytest.raises(OpsError) as refusal:
+        find_project()
+    assert shlex.split(refusal.value.fix)[0] == f"UV_PROJECT_ENVIRONMENT={project}/.venv"
+    assert "UV_PROJECT_ENVIRONMENT=.venv uv sync --locked" in installation.update_command()
+
+
+# A project that was pulled, but not synced
+
+
+def pin(folder: Path, source: str, version: str = __version__) -> None:
+    package = f'name = "honeydue-infrastructure"\nversion = "{version}"\nsource = {{ {source} }}'
+    (folder / "uv.lock").write_text(f"[[package]]\n{package}\n")
+
+
+def test_another_commit_of_the_same_version_is_unsynced(origin: Path, tmp_path: Path) -> None:
+    origin.write_text(json.dumps({"url": "https://git.test/i", "vcs_info": {"commit_id": COMMIT}}))
+    installation.source.cache_clear()
+    pin(tmp_path, f'git = "https://git.test/i?rev=main#{COMMIT}"')
+    assert not find_unsynced(tmp_path)
+    pin(tmp_path, f'git = "https://git.test/i?rev=main#{COMMIT[::-1]}"')
+    assert find_unsynced(tmp_path) == "honeydue-infrastructure"
+
+
+def test_another_wheel_of_the_same_version_is_unsynced(project: Path) -> None:
+    (wheel,) = project.glob("*.whl")
+    pin(project, f'path = "{wheel.name}"')
+    assert not find_unsynced(project)
+    old = contents(wheel)
+    with zipfile.ZipFile(wheel, "w") as archive:
+        for name, content in old.items():
+            archive.writestr(name, content.replace(b"program.py,sha256=", b"program.py,sha256=0"))
+    assert find_unsynced(project) == "honeydue-infrastructure"
+
+
+@pytest.mark.usefixtures("origin")
+def test_an_unsynced_project_blocks_a_deploy_but_no_rollback_or_its_hotfix(
+    prod: FakeProduction,
+) -> None:
+    FakeProgram(prod).up({})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    pin(prod.folder, 'registry = "https://index.test/simple"', "99.0.0")
+    prod.refuses("deploy ccccccc --yes", "sync --locked")
+    for command in ("rollback --yes", "deploy ccccccc --yes"):
+        assert prod.ops(command) == 0
+        assert "warning: this `ops` runs another version" in prod.output
+    prod.refuses("deploy ddddddd --yes", "sync --locked")
