@@ -48,7 +48,10 @@ def _as_go_writes(value: object) -> str:
 
 
 def warnings(settings: Settings) -> Iterator[str]:
-    """Only a warning, because older and paid zones hold more."""
+    """Yield a warning if the stack needs more DNS records than a free zone holds.
+
+    It is only a warning, because older and paid zones hold more.
+    """
     records = len(settings.hosts) * len(settings.cluster.nodes)
     if records > DNS_RECORDS:
         yield (

@@ -76,7 +76,10 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
 
 
 def _named_secure(given: Config, spelled: Config) -> Iterator[Error]:
-    """Pulumi takes a section whose only key is `secure` for an encrypted value."""
+    """Yield an error for a variable or a secret that is named `secure`.
+
+    Pulumi takes a section whose only key is `secure` for an encrypted value.
+    """
     if value(given, "environment.secure") is not None:
         yield Error(("environment", "secure"), "is Pulumi's mark of a secret", "rename it")
     if value(given, "secrets.secure") is None:
@@ -134,12 +137,18 @@ def _variables(settings: Settings) -> Iterator[Error]:
 
 
 def _is_honeydue(settings: Settings) -> bool:
-    """Another product has its own domain, even if it has kept the cluster's default name."""
+    """Return True if this stack runs honeyDue itself, and not another product.
+
+    Another product has its own domain, even if it has kept the cluster's default name.
+    """
     return all(APPLICATION in name for name in (settings.dns.zone, settings.cluster.name))
 
 
 def _public_variables(settings: Settings) -> Iterator[Error]:
-    """Next.js silently leaves such a variable undefined unless its build gets it."""
+    """Yield an error for each `NEXT_PUBLIC_` variable that no build gets.
+
+    Next.js silently leaves such a variable undefined unless its build gets it.
+    """
     arguments = {name for build in settings.builds.values() for name in build.args}
     for name in settings.environment.keys() - arguments:
         if settings.app and name.startswith("NEXT_PUBLIC_"):
@@ -164,7 +173,10 @@ def _service(service: Service) -> Iterator[Error]:
 
 
 def _allow_lists(service: Service) -> Iterator[Error]:
-    """A cluster that is set up manually often admits only Cloudflare in this way."""
+    """Yield an error for an allow list with Cloudflare's ranges, which rejects visitors.
+
+    A cluster that is set up manually often admits only Cloudflare in this way.
+    """
     for index, middleware in enumerate(service.middlewares):
         allowed = middleware.ip_allow_list
         if not allowed or _checks_the_proxy(allowed.ip_strategy):
@@ -180,10 +192,13 @@ def _allow_lists(service: Service) -> Iterator[Error]:
 
 
 def _checks_the_proxy(strategy: IpStrategy | None) -> bool:
-    """With a strategy that selects no entry of X-Forwarded-For, Traefik uses the peer's address."""
+    """Return True if an allow list is compared with the proxy's address, not the visitor's.
+
+    With a strategy that selects no entry of X-Forwarded-For, Traefik uses the peer's address.
+    """
     return strategy is not None and not strategy.depth and not strategy.excluded_ips
 
 
 def _is_cloudflares(text: str) -> bool:
     network = ip_network(text, strict=False)
-    return any(network[0] in own and network[-1] in own for own in map(ip_network, PINNED))
+    return any(network[0] in pinned and network[-1] in pinned for pinned in map(ip_network, PINNED))

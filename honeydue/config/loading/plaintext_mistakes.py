@@ -35,7 +35,10 @@ def errors(settings: Settings) -> Iterator[Error]:
 
 
 def _is_listed_as_public(text: GivenText, settings: Settings) -> bool:
-    """An entry is the text's name, its place, or a place that contains it."""
+    """Return True if `honeydue:public` has an entry for this text.
+
+    An entry is the text's name, its place, or a place that contains it.
+    """
     entries = {text.name}
     for length in range(2, len(text.place) + 1):
         place = text.place[:length]
@@ -51,7 +54,10 @@ def _entry_for(text: GivenText) -> str:
 
 
 def _how_to_list(text: GivenText, settings: Settings, *, is_alone: bool) -> str:
-    """Commands for several entries would overwrite each other, or leave a gap in the list."""
+    """Return how to add a text to `honeydue:public`: a command only if it `is_alone`.
+
+    Commands for several entries would overwrite each other, or leave a gap in the list.
+    """
     entry = _entry_for(text)
     if is_alone:
         return set_command(settings.stack, ("public", len(settings.public)), shlex.quote(entry))

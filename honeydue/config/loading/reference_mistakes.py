@@ -48,7 +48,10 @@ def _known_names(text: GivenText, settings: Settings) -> set[str]:
 
 
 def _in_composes_spelling(text: GivenText, known: Collection[str]) -> Iterator[Error]:
-    """Inside a longer value, `$NAME` may be meant for a shell or for the application."""
+    """Yield an error if the whole value is `$NAME` or `${NAME}`, as in Docker Compose.
+
+    Inside a longer value, `$NAME` may be meant for a shell or for the application.
+    """
     found = _OF_COMPOSE.fullmatch(text.value)
     if not found or text.kind not in ("secret", "variable", "argument"):
         return
@@ -60,7 +63,10 @@ def _in_composes_spelling(text: GivenText, known: Collection[str]) -> Iterator[E
 
 
 def _halved_dollars(text: GivenText) -> Iterator[Error]:
-    """Before a name or a bracket, as in `$$HOME` or `$$(date)`, the escape is deliberate."""
+    """Yield an error for a `$$` in a command, which Kubernetes turns into `$`.
+
+    Before a name or a bracket, as in `$$HOME` or `$$(date)`, the escape is deliberate.
+    """
     if text.kind not in ("command", "healthcheck"):
         return
     if re.search(r"\$\$(?![\w({$])", text.value.replace("$$$$", " ")):
@@ -84,7 +90,10 @@ def _unescaped_password(text: GivenText, settings: Settings) -> Iterator[Error]:
 
 
 def _meant_references(text: str, known: Collection[str]) -> list[str]:
-    """`$(date)` is meant for a shell."""
+    """Return each `$(NAME)` in the text that seems to be meant for Kubernetes.
+
+    A name that is unknown and not in capitals, as in `$(date)`, is meant for a shell.
+    """
     return [
         name
         for name in references(text)
@@ -93,7 +102,10 @@ def _meant_references(text: str, known: Collection[str]) -> list[str]:
 
 
 def _unresolved(text: GivenText, settings: Settings, known: Collection[str]) -> Iterator[Error]:
-    """Kubernetes leaves a reference as it is if the container has no such variable."""
+    """Yield an error for each `$(NAME)` whose variable the pods do not get.
+
+    Kubernetes leaves a reference as it is if the container has no such variable.
+    """
     assert text.service
     workloads = [text.service]
     own_job = text.service.pre_deploy

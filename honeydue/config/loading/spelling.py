@@ -66,7 +66,10 @@ def _is_a_variable(place: Place) -> bool:
 
 
 def _is_text(place: Place) -> bool:
-    """Only the value of a quantity or a switch matters. A `patch` has Kubernetes's own types."""
+    """Return True if the exact spelling of this setting matters.
+
+    Only the value of a quantity or a switch matters. A `patch` has Kubernetes's own types.
+    """
     _, field = locate(names_in(place))
     if not field or field.alias == "cpu" or MAY_BE_OFF in field.metadata:
         return False
@@ -74,5 +77,8 @@ def _is_text(place: Place) -> bool:
 
 
 def _is_an_item(place: Place) -> bool:
-    """A field without a value is unset, but an item of a list or a map has no default."""
+    """Return True if the place is an item of a list or a map, and not a model's field.
+
+    A field without a value is unset, but an item of a list or a map has no default.
+    """
     return locate(names_in(place))[1] is locate(names_in(place[:-1]))[1]

@@ -133,16 +133,19 @@ class _Reader:
 
 
 def _mapping(items: list[Any], opening: Any) -> dict[str, Any]:
+    """Return the mapping of alternating keys and values, with any `<<` merged in."""
     if not all(isinstance(key, str) for key in items[::2]):
         raise _error("a value that begins with {{ needs quotes", opening)
-    own = dict(zip(items[::2], items[1::2], strict=True))
-    sources = own.pop("<<", [])
+    entries = dict(zip(items[::2], items[1::2], strict=True))
+    sources = entries.pop("<<", [])
     merged: dict[str, Any] = {}
-    for source in reversed(sources) if isinstance(sources, list) else [sources]:
+    if not isinstance(sources, list):
+        sources = [sources]
+    for source in reversed(sources):  # In YAML, the earlier of two merged mappings wins.
         if not isinstance(source, dict):
             raise _error("<< must be followed by a mapping", opening)
         merged |= source
-    return merged | own
+    return merged | entries
 
 
 def _error(problem: str, event: Any) -> yaml.YAMLError:
