@@ -6,6 +6,7 @@ from typing import Final
 
 from honeydue import suggest
 from honeydue.clients.kubernetes.objects import in_app_namespace
+from honeydue.config.changes import is_site_stopped
 from honeydue.health.findings import Finding, Kind
 from honeydue.health.pods import stopped_service
 from honeydue.health.redis import REDIS_STANDBY
@@ -42,14 +43,15 @@ def check(readings: Readings) -> Iterator[Line]:
     drifts, running = _drifts_to_report(readings), readings.running_command
     # A command on another machine, or a Pulumi update, may still be changing these objects.
     may_be_changing = bool(running or (readings.state.pending and not readings.operation))
+    can_be_kept = not is_site_stopped(readings.history.config)  # That overrides `replicas`.
     for drift in drifts[:_MAX_DRIFTS]:
-        yield replace(_drifted(drift), unknown=may_be_changing)
+        yield replace(_drifted(drift, can_be_kept=can_be_kept), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:
         title = f"{len(more)} more objects"
         yield Finding(title, "out of sync", "", unknown=may_be_changing, kind=Kind.DRIFT)
 
 
-def _drifted(drift: Drift) -> Finding:
+def _drifted(drift: Drift, *, can_be_kept: bool) -> Finding:
     is_deployment = drift.kind == "Deployment" and bool(drift.live and drift.manifest)
     is_edited = drift.is_manual and drift.replicas is None
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
@@ -58,7 +60,7 @@ def _drifted(drift: Drift) -> Finding:
         cause += f". To undo a bad release, use `{suggest.ops('rollback')}` instead"
     elif drift.is_manual:
         cause += ". This was a manual change, which the suggested fix will revert"
-        if drift.adoption:
+        if can_be_kept and drift.adoption:
             deploy = suggest.ops("deploy --settings-only")
             cause += f"; to keep it and apply the stack file, run `{drift.adoption} && {deploy}`"
     else:

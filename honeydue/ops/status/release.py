@@ -7,7 +7,6 @@ from honeydue import suggest
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import encrypted_settings, secrecy
-from honeydue.config.models import services
 from honeydue.errors import OpsError
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.local.durations import ago
@@ -60,19 +59,6 @@ def _changes_the_state(run: UpdateSummary) -> bool:
     if run.kind == "refresh":
         return bool(set(run.resource_changes or ()) - {"same"})
     return run.kind == "update"
-
-
-def stopped_site(readings: Readings) -> Iterator[Line]:
-    """No URL of a stopped service is requested. The fix restores its last number of replicas."""
-    newest_first = readings.history.releases_of(reversed(readings.history.kept))
-    for name in services.stopped_sites(readings.services):
-        path = f"{changes.SERVICES}.{name}.replicas"
-        counts = (changes.value(old.settings, path) for old in newest_first)
-        count = next((count for count in counts if count != 0), None) or 1
-        start = suggest.pulumi(f"config set --path {path} {count}")
-        fix = f"to start it: {start} && {suggest.ops('deploy --settings-only')}"
-        cause = "its settings have `replicas: 0`, and without pods its users get error 503"
-        yield warning_about(name, "stopped", cause, fix, kind=Kind.STOPPED)
 
 
 def stack_file(readings: Readings) -> Iterator[Line]:

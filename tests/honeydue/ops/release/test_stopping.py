@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+import shlex
 from typing import Any, Final
 
 import pytest
 
 from honeydue.release.report.summary import summarize
+from tests.support import sample
 from tests.support.fake_night import Night
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -47,6 +49,149 @@ def test_a_stopped_site_is_not_healthy_and_the_advice_starts_it(
 
     assert prod.ops("rebuild --yes") == 0
     assert "serving again" not in prod.output
+
+
+def paste_the_fix(prod: FakeProduction) -> None:
+    """Run the only fix of a stopped site: its edits of the stack file, and then its deploy."""
+    (fix,) = (found["fix"] for found in prod.findings() if found["symptom"] == "stopped")
+    *edits, deploy = fix.removeprefix("to start it: ").split(" && ")
+    for edit in edits:
+        match shlex.split(edit.partition(" config ")[2].replace(" --path ", " ")):
+            case ["rm", path]:
+                prod.edit({path: None})
+            case ["set", path, count]:
+                prod.edit({path: int(count)})
+            case _:
+                pytest.fail(edit)
+    assert prod.ops(f"{deploy.removeprefix('ops ')} --yes") == 0
+
+
+def running(prod: FakeProduction) -> dict[str, int]:
+    """Return the replicas of each deployed service that is not stopped. A job has 1."""
+    services = prod.stack.services_of(prod.stack.history())
+    return {name: service.replicas for name, service in services.items() if not service.is_stopped}
+
+
+SITE: Final = {f"{API}.replicas": 3, "services.worker": WORKER, "services.digest": JOB}
+RUNNING: Final = {"api": 3, "worker": 1, "digest": 1}
+
+
+@pytest.mark.parametrize("written", [True, "true"])
+def test_one_setting_stops_the_site_and_keeps_the_replicas(
+    prod: FakeProduction, program: FakeProgram, written: object
+) -> None:
+    program.up(SITE)
+    program.edit({"stopped": written})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert re.search("api +STOPPED: `honeydue:stopped` is true", prod.output)
+    assert running(prod) == {}
+    assert program.running(f"{API}.replicas") == 3
+    assert prod.ops("status") == 1
+    assert prod.output.endswith("prod: stopped\n")
+
+    paste_the_fix(prod)
+
+    assert running(prod) == RUNNING
+    assert prod.ops("status") == 0
+
+
+def test_the_setting_means_no_replicas_and_suspended_jobs(program: FakeProgram) -> None:
+    program.edit(SITE | {f"{API}.preDeploy": ["migrate"], "stopped": True})
+    at_once = program.plan_of_the_file()
+    program.edit({"stopped": None, "services.digest.suspend": True})
+    program.edit({f"{API}.replicas": 0, "services.worker.replicas": 0})
+    one_by_one = program.plan_of_the_file()
+    assert at_once.settings.services == one_by_one.settings.services
+    assert at_once.release.pods == one_by_one.release.pods
+
+
+def test_a_release_without_the_setting_is_stored_as_before(program: FakeProgram) -> None:
+    program.up(SITE)
+    assert "honeydue:stopped" not in program.history.releases_of(program.history.kept)[-1].settings
+
+
+def test_a_stopped_site_hides_no_invalid_replicas() -> None:
+    invalid = sample.with_service("worker", singleton=True, replicas=2)
+    (problem,) = sample.problems(invalid, lambda stack: stack.update(stopped=True))
+    assert problem.setting == "honeydue:services.worker.replicas"
+
+
+def test_a_rollback_starts_or_stops_the_site_only_with_consent(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up(SITE)
+    program.up({"stopped": True, "release": "bbbbbbb"})
+    prod.refuses("rollback --yes", "--code-only")
+    started = "was stopped with `honeydue:stopped`, and will be started again"
+    assert sorted(dangers(prod)) == [f"{name} {started}" for name in sorted(RUNNING)]
+    assert prod.ops("rollback --code-only --yes") == 0
+    assert (running(prod), prod.setting("honeydue:stopped")) == ({}, True)
+
+    program.up({"stopped": None, "release": "ccccccc"})
+    prod.refuses("rollback --yes", "--code-only")
+    assert sorted(dangers(prod)) == [f"{name} will be stopped" for name in sorted(RUNNING)]
+    assert prod.ops("rollback --code-only --yes") == 0
+    assert running(prod) == RUNNING
+
+    assert prod.ops("rollback 4 --yes --allow-danger") == 0
+    assert running(prod) == {}
+    assert program.is_in_sync()
+
+
+def test_a_rollback_that_leaves_the_site_stopped_is_not_dangerous(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up({f"{API}.replicas": 3, "stopped": True})
+    program.up({f"{API}.replicas": 0, "stopped": None})
+    assert prod.ops("rollback --yes") == 0
+
+
+def test_a_renamed_service_does_not_hide_that_a_rollback_starts_the_site(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up({"services.web": prod.setting(f"honeydue:{API}"), API: None, "stopped": True})
+    prod.refuses("rollback --yes", "DANGER: api was stopped with `honeydue:stopped`")
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [{f"{API}.replicas": 0, "services.worker.replicas": 0, "services.digest.suspend": True}],
+        [{f"{API}.replicas": 0}, {"services.worker.replicas": 0, "services.digest.suspend": True}],
+        [{f"{API}.replicas": 0, "services.worker.replicas": 0}, {"stopped": True}],
+    ],
+)
+def test_one_fix_starts_what_was_stopped_with_the_site_and_nothing_else(
+    prod: FakeProduction, program: FakeProgram, steps: list[dict[str, Any]]
+) -> None:
+    program.up(SITE | {"services.importer": WORKER})
+    program.up({"services.importer.replicas": 0})
+    for edits in steps:
+        program.up(edits)
+    program.up({"release": "bbbbbbb"})
+
+    paste_the_fix(prod)
+
+    assert running(prod) == RUNNING
+
+
+def test_no_advice_sets_replicas_that_a_stopped_site_would_ignore(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    night = Night(prod, monkeypatch)
+    prod.edit({"honeydue:release": night.commit()})
+    night.pulumi_up()
+    prod.edit({"honeydue:stopped": True})
+    assert night.pulumi_up()[0] == 0
+    assert all(map(night.is_stopped, ("api", "worker")))
+    night.cluster.deployments["api"].change("kubectl", replicas=2)
+    night.cluster.stamp("api")
+    night.cluster.settle()
+
+    for command in ("status", "rollback --yes", f"deploy {night.commit()} --yes"):
+        _, text = night.ops(command)
+        assert "(2 instead of 0)" in text
+        assert "api.replicas" not in text
 
 
 def test_a_stopped_worker_is_named_but_the_site_is_healthy(

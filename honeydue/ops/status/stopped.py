@@ -1,0 +1,69 @@
+"""Reports a site that its settings keep stopped, with the one fix that starts all of it again."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from honeydue import suggest
+from honeydue.config import changes
+from honeydue.config.changes import SERVICES, STOPPED, Config
+from honeydue.config.loading.parsing import read_services
+from honeydue.config.models.services import Services, stopped_sites
+from honeydue.health.findings import Kind, warning_about
+from honeydue.ops.status.readings import Line, Readings
+
+
+def check(readings: Readings) -> Iterator[Line]:
+    """Report the stop. No other check notices it, because no stopped service's URL is requested."""
+    history, stack = readings.history, readings.stack
+    configs: list[Config] = [release.settings for release in history.releases_of(history.kept)]
+    if not configs:
+        configs = [stack.settings.written()]
+    oldest_first = [_services_as_written(stack.name, config) for config in configs]
+    edits = [_command_to_start(name, oldest_first) for name in _stopped_with_the_site(oldest_first)]
+
+    if changes.is_site_stopped(configs[-1]):
+        about, cause = "the site", f"`{STOPPED}` is true"
+        edits.insert(0, suggest.pulumi("config rm", STOPPED))
+    elif public := stopped_sites(oldest_first[-1]):
+        about, cause = ", ".join(public), "the settings have `replicas: 0`"
+    else:
+        return
+    commands = " && ".join([*edits, suggest.ops("deploy --settings-only")])
+    cause += ", and without pods users get error 503"
+    yield warning_about(about, "stopped", cause, f"to start it: {commands}", kind=Kind.STOPPED)
+
+
+def _services_as_written(stack: str, config: Config) -> Services:
+    """Return the services as they would be without `honeydue:stopped`."""
+    return read_services(stack, changes.applied(config, {STOPPED: None}))
+
+
+def _stopped_with_the_site(oldest_first: Sequence[Services]) -> list[str]:
+    """Return the stopped public services, and the workers and jobs that were stopped with them.
+
+    Those were stopped by the same revision, or while no public service ran. Any other worker or
+    job was stopped for a reason of its own, so starting the site must not start it.
+    """
+    public = stopped_sites(oldest_first[-1])
+    if not public:
+        return []
+    chosen: set[str] = set()
+    for before, after in pairwise([{}, *oldest_first]):
+        stopped = {name for name in after if after[name].is_stopped}
+        were_stopped = {name for name in before if before[name].is_stopped}
+        were_running = before.keys() - were_stopped
+        stops_a_public_service = bool(stopped & were_running & set(public))
+        is_site_down = all(service.is_stopped for service in after.values() if service.hosts)
+        chosen &= stopped  # Only a service's last stop counts.
+        if stops_a_public_service or is_site_down:
+            chosen |= stopped - were_stopped
+    return [name for name in oldest_first[-1] if name in chosen or name in public]
+
+
+def _command_to_start(name: str, oldest_first: Sequence[Services]) -> str:
+    """Return the edit that resumes a job, or gives a service its last number of replicas."""
+    if oldest_first[-1][name].suspend:
+        return suggest.pulumi("config rm --path", f"{SERVICES}.{name}.suspend")
+    counts = (services[name].replicas for services in reversed(oldest_first) if name in services)
+    count = next(filter(None, counts), 1)
+    return suggest.pulumi("config set --path", f"{SERVICES}.{name}.replicas", str(count))
