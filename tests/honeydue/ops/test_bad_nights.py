@@ -12,6 +12,9 @@ D. While good pods of api serve, a deploy gives bad ones no more than a canary. 
 E. If a release that works exists, the printed advice reaches it within three commands. If it
    refers to `ops releases`, a rollback to one of the listed revisions must work.
 F. A fix that was serving does not vanish without a rollback, or DANGER and consent.
+G. A one-off command runs code that is serving, with the secret of those pods. If no pod serves, or
+   only a canary, it runs a release that has been deployed successfully. It may ask instead, if the
+   pods differ or come from a deploy that has not succeeded.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import Final
+from unittest import mock
 
 import pytest
 
@@ -48,6 +52,8 @@ class Memory:
     """The number of the secret that was last seen in each place, such as `SECRET_KEY in api`."""
     fixes: set[str] = field(default_factory=set)
     """The commits whose last deploy has succeeded or was killed."""
+    applied: set[tuple[str, int]] = field(default_factory=set)
+    """Each commit and `SECRET_KEY` that a command has applied without rejecting them."""
     text: str = ""
     """The last command's output, unless something has happened since."""
     violations: list[str] = field(default_factory=list)
@@ -133,6 +139,9 @@ class Operator:
         night.cluster.settle()
         self._look_at_the_file()
 
+        if code in (0, 5):  # With 5, a service fails, but not by the fault of this change.
+            for name in SERVICES:
+                self.memory.applied |= {(pod.commit, pod.key) for pod in night.serving(name)}
         if is_a_deploy and code:
             worse = [name for name in SERVICES if self.health(name) < before[name]]
             found += [f"A: {name} is worse" for name in worse]
@@ -160,6 +169,25 @@ class Operator:
         if code == 0:
             self.memory.violations += [f"B: healthy, but {name} fails" for name in self.unhealthy()]
         return text
+
+    def judge_one_off_commands(self) -> None:
+        """Apply rule G. Without a terminal, a question is a refusal."""
+        for name in SERVICES:
+            with mock.patch("honeydue.ops.commands.run.run_once", return_value=0) as run_once:
+                _, text = self.night.ops(f"run {name} -- fix")
+            serving = {(pod.commit, pod.key) for pod in self.night.serving(name)}
+            if self.night.cluster.deployments[name].spec.get("paused"):
+                canary = self.night.declared_commit(name)
+                serving = {(commit, key) for commit, key in serving if commit != canary}
+            if not run_once.called:
+                if len(serving) < 2 and serving <= self.memory.applied:
+                    self.memory.violations.append(f"G: {name} runs no command: {text}")
+                continue
+            (container,) = run_once.call_args.args[2].containers
+            commit, key = container.image.partition(":")[2], int(container.env[0].value)
+            is_right = (commit, key) in (serving or self.memory.applied)
+            if not (is_right and commit in text):
+                self.memory.violations.append(f"G: a command of {name} runs {commit}")
 
     def judge_the_advice(self) -> None:
         """Apply rule E, both to the last command's advice and to that of `ops status`."""
@@ -385,6 +413,7 @@ def play(operator: Operator, name: str) -> list[str]:
     """Return the violations of one more event."""
     operator.memory.violations = []
     EVENTS[name](operator)
+    operator.judge_one_off_commands()
     operator.judge_the_advice()
     return list(dict.fromkeys(operator.memory.violations))
 
@@ -414,6 +443,7 @@ def continuations(operator: Operator, beginning: Sequence[str]) -> Iterator[str]
         "worker starts to crash; deploy (no build)",
         "worker starts to crash; deploy (api 500, killed)",
         "rotate (worker crashes); rollback",
+        "rotate with pulumi up (api 500); undo worker",
         "rotate the password (no backup); paste the advice",
         "change the host (worker crashes); deploy (api 500)",
         "api starts to fail; rollback (killed); pulumi up",
