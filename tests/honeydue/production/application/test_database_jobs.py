@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
+from tests.support import sample
 from tests.support.declared import declared
+from tests.support.fake_workloads import BACKUPS
 
 
 def test_only_one_pod_at_a_time_can_write_to_the_backups() -> None:
@@ -24,3 +28,30 @@ def test_backups_are_taken_and_verified_on_schedule_but_never_restored() -> None
     assert not jobs["database-backup"]
     assert not jobs["database-verify"]
     assert jobs["database-restore"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "disk", "memory"),
+    [({}, "30Gi", "512Mi"), ({"disk": "50Gi", "memory": "1Gi"}, "50Gi", "1Gi")],
+)
+def test_every_job_gets_the_disk_and_the_memory_of_the_settings(
+    settings: dict[str, str], disk: str, memory: str
+) -> None:
+    changes = [sample.config(f"database.backups.{key}", size) for key, size in settings.items()]
+    jobs = declared(*changes).all("CronJob")
+    assert len(jobs) == 3
+    for job in jobs:
+        pod = job.inputs["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+        assert {"name": "tmp", "emptyDir": {"sizeLimit": disk}} in pod["volumes"]
+        for container in (*pod["initContainers"], *pod["containers"]):
+            resources = container["resources"]
+            assert resources["requests"]["memory"] == resources["limits"]["memory"] == memory
+
+
+@pytest.mark.parametrize("key", ["disk", "memory"])
+def test_a_size_without_its_unit_is_refused(key: str) -> None:
+    """Kubernetes would read it as bytes."""
+    backups = sample.config("database.backups", BACKUPS | {key: 50})
+    (problem,) = sample.problems(backups)
+    assert f"database.backups.{key}" in str(problem)
+    assert "a size with its unit" in str(problem)
