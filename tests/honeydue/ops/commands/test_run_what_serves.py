@@ -209,5 +209,5 @@ def test_a_job_never_gets_the_variables_of_a_failed_deploy(
     prod: FakeProduction, started: list[Any]
 ) -> None:
     fail_to_deploy_a_job(prod, {"services.cleanup.environment": {"KEEP_DAYS": "0"}})
-    prod.refuses("run cleanup", "ops rollback 3")
+    prod.refuses("run cleanup", "ops rollback 2")
     assert not started
