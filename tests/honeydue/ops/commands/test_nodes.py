@@ -16,6 +16,7 @@ from honeydue.clients.kubernetes.client import NAME, SYSTEM
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.local import waiting
 from honeydue.ops.cluster.maintenance import create_plan, unfinished
+from honeydue.ops.cluster.node_steps import newest_kernel
 from honeydue.production.k3s.releases import CARRIED, K3s
 from rehearsal.clouds.k3s import RELEASES
 from tests.support.fake_cluster import NO_RESPONSE, pod
@@ -344,3 +345,14 @@ def test_consent_ends_if_a_node_reboots_during_the_prompt(prod: FakeProduction) 
 
     assert prod.ops("nodes restart honeydue-2", typed=["y"], meanwhile=reboot) == 1
     assert (prod.events, prod.in_dns()) == ([], NODES)
+
+
+def test_a_removed_kernel_is_not_the_newest() -> None:
+    removal = """\
+2026-12-09 06:00:01 status installed linux-image-6.8.0-88-generic:amd64 6.8.0-88.89
+2026-12-09 06:00:02 status config-files linux-image-6.8.0-88-generic:amd64 6.8.0-88.89
+"""
+    later = "2026-12-20 06:00:00 status installed linux-image-6.8.0-100-generic:amd64 6.8.0-100.1\n"
+    assert newest_kernel(LOG + removal) == "6.8.0-90-generic"
+    assert newest_kernel(later + LOG) == "6.8.0-100-generic"
+    assert newest_kernel(removal) == ""
