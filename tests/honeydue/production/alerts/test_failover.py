@@ -44,6 +44,8 @@ class Production(World):
 
     def recover(self, name: str) -> None:
         self.nodes[name]["status"] = READY | {"nodeInfo": {"kubeletVersion": "v1.36.6"}}
+        address = {"type": "ExternalIP", "address": f"192.0.2.{name[-1]}"}
+        self.nodes[name]["status"]["addresses"] = [address]
 
     def fail(self, name: str, ago: timedelta = MINUTE) -> None:
         since = (self.now - ago).isoformat()
@@ -131,6 +133,16 @@ def test_dns_is_never_emptied_and_a_second_round_changes_nothing(production: Pro
         for _ in range(2):
             production.round()
             assert production.in_dns == expected, (dead, before)
+
+
+def test_a_parked_record_with_another_address_is_never_put_back(production: Production) -> None:
+    production.park("node-1")
+    production.park("node-2")
+    with production.api.store.transaction() as state:
+        state["records"]["prod-node-2"]["content"] = "192.0.2.99"
+    production.fail("node-3")
+    production.round()
+    assert production.in_dns == {"node-1"}
 
 
 def test_the_records_of_others_are_left_alone(production: Production) -> None:
