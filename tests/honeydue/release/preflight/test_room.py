@@ -206,6 +206,7 @@ def test_the_program_refuses_before_any_change(
 
 @pytest.mark.usefixtures("vendors")
 def test_a_hotfix_on_full_nodes_is_not_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("honeydue.production.hetzner.check_plan.refuse_vanished", lambda *_: None)
     run_on_full_nodes(monkeypatch, env("EMAIL_PORT", "2525"), Deploy())
 
 

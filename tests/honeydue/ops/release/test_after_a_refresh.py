@@ -1,0 +1,86 @@
+"""`pulumi refresh` copies manual changes into the state, which must not hide them."""
+
+from __future__ import annotations
+
+import copy
+from typing import Any
+
+import pytest
+from lightkube.resources.apps_v1 import Deployment
+
+from honeydue.clients.kubernetes.client import name_in
+from honeydue.clients.pulumi.state import Type
+from honeydue.production.kubernetes.provider import DECLARED_DATA
+from honeydue.release.drift import detection
+from tests.support.declared import declared
+from tests.support.fake_api import FakeApi
+from tests.support.fake_night import Night
+from tests.support.fake_production import FakeProduction
+
+DANGER = "DANGER: a manual change to worker will be reverted: it is missing from the cluster"
+
+
+@pytest.fixture
+def night(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Night:
+    """A production whose worker was deleted with kubectl, and then removed by a refresh."""
+    night = Night(prod, monkeypatch)
+    prod.edit({"honeydue:release": night.commit()})
+    night.pulumi_up()
+    night.cluster.discard(Deployment, "worker")
+    prod.pulumi.resources = [
+        entry
+        for entry in prod.pulumi.resources
+        if entry["type"] != Type.DEPLOYMENT or name_in(entry["inputs"]) != "worker"
+    ]
+    return night
+
+
+@pytest.mark.parametrize("has_new_code", [True, False])
+def test_a_deleted_worker_returns_only_with_consent(night: Night, has_new_code: bool) -> None:
+    command = f"deploy {night.commit() if has_new_code else '--settings-only'} --yes"
+
+    code, text = night.ops(command)
+    assert (code, DANGER in text) == (1, True)
+    assert "worker" not in night.cluster.names(Deployment)
+
+    assert night.ops(f"{command} --allow-danger")[0] == 0
+    assert "worker" in night.cluster.names(Deployment)
+    assert "DANGER" not in night.ops("deploy --settings-only --dry-run")[1]
+
+
+def test_a_repair_returns_the_worker_without_a_refusal(night: Night) -> None:
+    assert night.ops("repair --yes")[0] == 0
+    assert "worker" in night.cluster.names(Deployment)
+
+
+def entry_of(kind: str, name: str) -> dict[str, Any]:
+    (found, *_) = (item for item in declared().all(kind) if name_in(item.inputs).startswith(name))
+    return copy.deepcopy(vars(found))
+
+
+@pytest.mark.parametrize(("kind", "name"), [("Secret", "database-login"), ("ConfigMap", "")])
+def test_edited_data_is_still_drift(kind: str, name: str) -> None:
+    entry, cluster = entry_of(kind, name), FakeApi()
+    cluster.put(entry["inputs"])
+    assert not detection.compare(cluster, [entry])
+
+    entry["inputs"]["data"] = {**entry["inputs"]["data"], "PGPASSWORD": "bmV3"}
+    cluster.put(entry["inputs"])
+    (drift,) = detection.compare(cluster, [entry])
+    assert (str(drift), drift.is_manual, drift.is_refreshed) == ("it differs in data", True, True)
+
+
+def test_a_secret_that_kubectl_has_recreated_is_still_drift() -> None:
+    entry, cluster = entry_of("Secret", "database-login"), FakeApi()
+    del entry["inputs"]["metadata"]["annotations"]
+    live = cluster.put(copy.deepcopy(entry["inputs"]))
+    live["metadata"]["managedFields"] = [{"manager": "kubectl-create", "fieldsV1": {"f:data": {}}}]
+    (drift,) = detection.compare(cluster, [entry])
+    assert drift.is_manual
+
+
+def test_a_secret_of_an_earlier_version_has_not_drifted() -> None:
+    entry, cluster = entry_of("Secret", "database-login"), FakeApi()
+    del entry["inputs"]["metadata"]["annotations"][DECLARED_DATA]
+    cluster.put(entry["inputs"])
+    assert not detection.compare(cluster, [entry])
