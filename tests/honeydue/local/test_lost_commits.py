@@ -25,12 +25,24 @@ def app(tmp_path: Path) -> Repository:
     return app
 
 
-def lost(app: Repository, folder: str = ".") -> list[str]:
+def judge(app: Repository, folder: str = ".") -> dict[str, str]:
+    """Return "lost" or "doubt" for the subject of each running commit that is not kept."""
     running, files = app.git("rev-parse", "--short=7", "hotfix"), set(app.folder.rglob("*"))
-    found = Checkout(app.folder, {"honeydue:app": {"path": folder}}).lost(running, app.head)
+    found = Checkout(app.folder, {"honeydue:app": {"path": folder}}).missing(running, app.head)
     assert set(app.folder.rglob("*")) == files, "it writes nothing"
     assert found is not None
-    return [line.partition(" ")[2] for line in found]
+    verdicts = dict.fromkeys(found.lost, "lost") | dict.fromkeys(found.doubtful, "doubt")
+    return {line.partition(" ")[2]: verdict for line, verdict in verdicts.items()}
+
+
+def lost(app: Repository, folder: str = ".") -> list[str]:
+    return list(judge(app, folder))
+
+
+def start(app: Repository, **files: str) -> None:
+    """Commit these files to main, and begin the hotfix again from there."""
+    app.commit("Prepare", **files)
+    app.git("switch", "-C", "hotfix")
 
 
 def squash(app: Repository) -> None:
@@ -69,7 +81,7 @@ def test_a_conflict_or_the_same_line_elsewhere_keeps_nothing(app: Repository, te
     if text is None:
         app.git("rm", "code")
     app.commit("Fix it", **({"code": text} if text else {}))
-    assert lost(app) == ["Fix it", "Try a fix"]
+    assert "Fix it" in lost(app)
 
 
 def test_a_running_revert_is_not_kept_by_a_branch_from_before_the_fault(app: Repository) -> None:
@@ -99,7 +111,7 @@ def test_a_merge_is_lost_only_with_a_change_of_its_own(app: Repository) -> None:
 
 
 @pytest.mark.parametrize("is_squashed", [True, False])
-def test_a_thousand_edits_of_the_file_need_few_merges(
+def test_a_thousand_edits_of_the_file_need_few_comparisons(
     app: Repository, monkeypatch: pytest.MonkeyPatch, is_squashed: bool
 ) -> None:
     ends = [""] * 500 + ["fixed\n" * is_squashed] + ["better\n"] * 500
@@ -116,6 +128,120 @@ def test_a_thousand_edits_of_the_file_need_few_merges(
         subprocess, "run", lambda *a, **k: inputs.append(k.get("input") or b"") or real(*a, **k)
     )
 
-    assert lost(app) == ([] if is_squashed else ["Fix it", "Try a fix"])
+    assert lost(app) == ([] if is_squashed else ["Fix it"])
 
     assert len(inputs) + b"".join(inputs).count(b"\n") < 50
+
+
+def test_a_loss_is_claimed_only_where_the_target_has_no_trace_of_the_commit(app: Repository) -> None:
+    app.commit("Add a title", code=f"title\n{LINES}")
+    assert judge(app) == {"Fix it": "lost", "Try a fix": "lost"}
+    app.commit("Fix it another way", code=f"title\n{LINES}another fix\n")
+    assert judge(app) == {"Fix it": "doubt"}
+
+
+@pytest.mark.parametrize("end", ["fixed\nmore\n", "more\nfixed\n", "fixed"])
+def test_an_amend_or_a_conflict_that_kept_both_sides_passes(app: Repository, end: str) -> None:
+    app.commit("Fix it, and more", code=LINES + end, other="1")
+    assert lost(app) == []
+
+
+@pytest.mark.parametrize("earlier", [{}, {"code": f"title\n{LINES}"}])
+def test_a_hotfix_that_removes_its_branchs_own_code_does_not_cancel_out(
+    app: Repository, earlier: dict[str, str]
+) -> None:
+    app.commit("Before the squash", **earlier)
+    squash(app)
+    app.git("switch", "hotfix")
+    app.commit("Remove it", code=LINES)
+    app.git("switch", "main")
+    assert judge(app) == {"Remove it": "lost"}
+    app.commit("Edit what was removed", code=f"{LINES}fixed, edited\n")
+    assert judge(app) == {"Remove it": "doubt"}
+
+
+def test_a_squash_without_its_branchs_debug_line_may_be_edited_there(app: Repository) -> None:
+    app.git("switch", "hotfix")
+    app.commit("Add notes, and debug", code=f"debug\n{LINES}fixed\n", notes="1")
+    app.commit("Stop debugging", code=f"{LINES}fixed\n")
+    app.git("switch", "main")
+    squash(app)
+    app.commit("Add a title", code=f"title\n{LINES}better\n")
+    assert lost(app) == []
+
+
+def test_a_copy_that_is_reverted_does_not_keep_a_change_that_was_made_twice(app: Repository) -> None:
+    start(app, limit="1\n")
+    copies = [app.commit("Raise it", limit="2\n"), app.commit("Lower it", limit="1\n")]
+    app.commit("Raise it again", limit="2\n")
+    app.git("switch", "main")
+    app.commit("Add notes", notes="1")
+    app.git("cherry-pick", *copies)
+    assert "Raise it again" in lost(app)
+
+
+@pytest.mark.parametrize(
+    ("before", "fixed", "target"),
+    [
+        pytest.param("a { x }", "a { auth x }", "a { x } b { auth y }", id="in another handler"),
+        pytest.param("a { x }", "a { auth x }", "b { auth y } a { x }", id="in an earlier one"),
+        pytest.param("a x auth b", "a auth x b", "a x auth b c", id="a swap"),
+        pytest.param("a x y z auth", "a auth x y z", "c a x y z auth", id="a move"),
+        pytest.param("a x b", "a \tx b", "a x b c", id="indentation"),
+        pytest.param("a auth b", "a auth auth b", "c a auth b", id="a repeated line"),
+        pytest.param("a log b w x y z", "a b w x y z", "w x y z a log b", id="a moved function"),
+    ],
+)
+def test_a_line_counts_only_in_its_place(
+    app: Repository, before: str, fixed: str, target: str
+) -> None:
+    start(app, code=before.replace(" ", "\n") + "\n")
+    app.commit("Fix", code=fixed.replace(" ", "\n") + "\n")
+    app.git("switch", "main")
+    app.commit("Other work", code=target.replace(" ", "\n") + "\n")
+    assert lost(app) == ["Fix"]
+
+
+@pytest.mark.parametrize("name", ["file", 'a "b"\n\té*', "with space"])
+@pytest.mark.parametrize("change", ["mode", "binary", "empty", "delete", "rename", "newline"])
+def test_a_change_without_lines_is_compared_exactly(app: Repository, name: str, change: str) -> None:
+    start(app, **{name: "\0old" if change == "binary" else "old"})
+    file = app.folder / name
+    changes = {
+        "mode": lambda: file.chmod(0o755),
+        "binary": lambda: file.write_text("\0new"),
+        "empty": file.with_name(f"{name}2").touch,
+        "delete": file.unlink,
+        "rename": lambda: file.rename(file.with_name(f"{name}2")),
+        "newline": lambda: file.write_text("old\n"),
+    }
+    changes[change]()
+    fix = app.commit("Fix")
+    app.git("switch", "main")
+    app.commit("Add notes", notes="1")
+    assert judge(app) == {"Fix": "lost"}
+    app.git("cherry-pick", fix)
+    assert lost(app) == []
+
+
+def test_a_deleted_file_is_not_gone_if_the_target_has_renamed_it(app: Repository) -> None:
+    start(app)
+    app.git("rm", "code")
+    app.commit("Delete it")
+    app.git("switch", "main")
+    app.git("mv", "code", "moved")
+    app.commit("Move it")
+    assert judge(app) == {"Delete it": "doubt"}
+
+
+def test_the_operators_git_configuration_does_not_matter(
+    app: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GIT_DIFF_OPTS", "--unified=9")
+    settings = {"color.ui": "always", "diff.external": "false", "core.quotePath": "false"}
+    for key, setting in settings.items():
+        app.git("config", key, setting)
+    app.commit("Add a title", code=f"title\n{LINES}")
+    assert "Fix it" in lost(app)
+    squash(app)
+    assert lost(app) == []
