@@ -20,6 +20,7 @@ ENTRIES: Final = {
     DangerKind.ROLLED_BACK_COMMIT: ["… was rolled back, and will be deployed again"],
     DangerKind.OLDER_COMMIT: [
         "…, because … lacks these commits",
+        "git cannot tell whether … has the changes of these commits",
         "… Git cannot compare them in …",
         "…, because … is older",
     ],

@@ -171,8 +171,7 @@ class _Comparison:
 
     def _has_all(self, version: str) -> bool:
         return all(
-            self._find_states(commit, [version]) == [_State.COMPLETE]
-            for commit in self._commits
+            self._find_states(commit, [version]) == [_State.COMPLETE] for commit in self._commits
         )
 
     def _find_states(
@@ -255,7 +254,9 @@ def _judge(differences: Counter[_Difference], additions: Counter[_Difference]) -
     if kinds <= {_Kind.INSTEAD}:
         return _State.COMPLETE
     for difference in differences:
-        if difference.kind == _Kind.BACK and (difference.line is None or _has_words(difference.line)):
+        if difference.kind == _Kind.BACK and (
+            difference.line is None or _has_words(difference.line)
+        ):
             return _State.UNDONE
     is_replaced = _Kind.OTHER in kinds or _Kind.INSTEAD in kinds
     is_deleted = bool(additions) and additions <= differences and not is_replaced

@@ -101,7 +101,9 @@ def read_patches(
     """Return the patch from each source to `commit`, for these paths. Hashes must be complete."""
     pathspecs = [f":(literal){path}" for path in paths] if len(paths) <= _MOST_PATHS else []
     pairs = "".join(f"{commit} {source}\n" for source in sources)
-    log = run_git(folder, "diff-tree", "--stdin", "--always", *_PATCH, "--", *pathspecs, stdin=pairs)
+    log = run_git(
+        folder, "diff-tree", "--stdin", "--always", *_PATCH, "--", *pathspecs, stdin=pairs
+    )
     return [entry.patch for entry in _parse_log(log)]
 
 

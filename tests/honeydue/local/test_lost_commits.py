@@ -133,7 +133,9 @@ def test_a_thousand_edits_of_the_file_need_few_comparisons(
     assert len(inputs) + b"".join(inputs).count(b"\n") < 50
 
 
-def test_a_loss_is_claimed_only_where_the_target_has_no_trace_of_the_commit(app: Repository) -> None:
+def test_a_loss_is_claimed_only_where_the_target_has_no_trace_of_the_commit(
+    app: Repository,
+) -> None:
     app.commit("Add a title", code=f"title\n{LINES}")
     assert judge(app) == {"Fix it": "lost", "Try a fix": "lost"}
     app.commit("Fix it another way", code=f"title\n{LINES}another fix\n")
@@ -170,7 +172,9 @@ def test_a_squash_without_its_branchs_debug_line_may_be_edited_there(app: Reposi
     assert lost(app) == []
 
 
-def test_a_copy_that_is_reverted_does_not_keep_a_change_that_was_made_twice(app: Repository) -> None:
+def test_a_copy_that_is_reverted_does_not_keep_a_change_that_was_made_twice(
+    app: Repository,
+) -> None:
     start(app, limit="1\n")
     copies = [app.commit("Raise it", limit="2\n"), app.commit("Lower it", limit="1\n")]
     app.commit("Raise it again", limit="2\n")
@@ -204,7 +208,9 @@ def test_a_line_counts_only_in_its_place(
 
 @pytest.mark.parametrize("name", ["file", 'a "b"\n\té*', "with space"])
 @pytest.mark.parametrize("change", ["mode", "binary", "empty", "delete", "rename", "newline"])
-def test_a_change_without_lines_is_compared_exactly(app: Repository, name: str, change: str) -> None:
+def test_a_change_without_lines_is_compared_exactly(
+    app: Repository, name: str, change: str
+) -> None:
     start(app, **{name: "\0old" if change == "binary" else "old"})
     file = app.folder / name
     changes = {

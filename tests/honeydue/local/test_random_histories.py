@@ -62,7 +62,11 @@ class Developer:
     def invent(self, slot: str) -> str:
         if slot.endswith("guard"):
             return GUARD
-        return "executable" if slot == "mode" else f"{slot.split()[-1]}({next(self.numbers)})"
+        return (
+            "executable"
+            if slot == "mode"
+            else f"{slot.rsplit(maxsplit=1)[-1]}({next(self.numbers)})"
+        )
 
     def write(self, values: dict[str, str]) -> None:
         for file, names in HANDLERS.items():
@@ -90,7 +94,9 @@ class Developer:
         return values
 
     def try_git(self, *words: str) -> bool:
-        done = subprocess.run(["git", *words], cwd=self.app.folder, capture_output=True)
+        done = subprocess.run(
+            ["git", *words], cwd=self.app.folder, capture_output=True, check=False
+        )
         return done.returncode == 0
 
     def take_step(self) -> None:
@@ -185,7 +191,6 @@ def test_no_loss_is_missed_and_most_kept_changes_pass(tmp_path: Path) -> None:
             seeds[truth, verdict].append(f"{seed}: {running.commit}...{target.commit}")
 
     print("By truth and verdict:", {outcome: len(cases) for outcome, cases in seeds.items()})
-    print(seeds["kept", "doubt"], seeds["kept", "lost"], seeds["lost", "kept"]) # DEBUG
     assert not seeds["lost", "kept"], "a loss is missed"
     assert not seeds["kept", "lost"], "a loss is claimed where there is none"
     assert len(seeds["kept", "kept"]) > 2 * len(seeds["kept", "doubt"])

@@ -199,3 +199,20 @@ def test_status_gives_each_services_commit_as_a_field(prod: FakeProduction) -> N
     prod.ops("status --json")
     status, _ = json.JSONDecoder().raw_decode(prod.output, prod.output.index("{"))
     assert status["services"] == [{"name": "api", "commit": "aaaaaaa"}]
+
+
+def test_a_doubt_claims_no_loss(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    app.git("switch", "--create", "hotfix")
+    program.up({"release": (hotfix := app.commit("Fix tasks", tasks="2"))})
+    app.git("switch", "main")
+    program.edit({"release": app.commit("Fix tasks properly", tasks="3")})
+
+    prod.refuses("deploy --yes", f"git cannot tell whether {app.head} has the changes")
+
+    assert f"{hotfix} Fix tasks\n" in prod.output
+    assert not re.search("will lose|lacks", prod.output)
+    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
+    assert f"may remove {hotfix} Fix tasks" in text
+    assert "removes" not in text
