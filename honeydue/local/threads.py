@@ -10,7 +10,10 @@ Result = TypeVar("Result")
 
 
 def map_concurrently(function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
-    """Like `map`, with up to eight calls at a time. Raises the error of the first failed item."""
+    """Call the function for each item, up to eight at a time, and return the results in order.
+
+    Raises the error of the first failed item.
+    """
     with ThreadPoolExecutor(8) as pool:
         return list(pool.map(function, items))
 

@@ -24,7 +24,10 @@ def predecessors(declared: Services) -> Graph:
         for name in graph.keys() - _reachable(graph, early.name) - {early.name}:
             graph[name].add(early.name)
     needs = {name: _reachable(graph, name) for name in graph}
-    before = {name: sorted(n for n in needs[name] if name not in needs[n]) for name in graph}
+    before = {}
+    for name in graph:
+        # Two services that need each other start together, so neither waits.
+        before[name] = sorted(other for other in needs[name] if name not in needs[other])
     return {name: set(before[name]) for name in TopologicalSorter(before).static_order()}
 
 

@@ -72,10 +72,10 @@ def _texts_of_service(service: Service) -> Iterator[GivenText]:
     yield from _words((*place, "entrypoint"), "command", service.entrypoint, service)
     yield from _words((*place, "command"), "command", service.command, service)
     if service.pre_deploy:
-        own, job, of_job = service.pre_deploy, service.pre_deploy_job, (*place, "preDeploy")
-        yield from _named((*of_job, "environment"), "variable", own.environment, job)
-        yield from _words((*of_job, "entrypoint"), "command", own.entrypoint, job)
-        yield from _words((*of_job, "command"), "command", own.command, job)
+        step, job, of_job = service.pre_deploy, service.pre_deploy_job, (*place, "preDeploy")
+        yield from _named((*of_job, "environment"), "variable", step.environment, job)
+        yield from _words((*of_job, "entrypoint"), "command", step.entrypoint, job)
+        yield from _words((*of_job, "command"), "command", step.command, job)
     if service.build:
         yield from _named((*place, "build", "args"), "argument", service.build.args, service)
     check = service.healthcheck

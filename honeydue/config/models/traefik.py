@@ -16,7 +16,10 @@ from honeydue.config.models.base import Boolean, Integer, Section, Text, Variabl
 
 
 def _address_or_range(value: str) -> str:
-    """Python also accepts a netmask and an IPv6 zone, which Traefik does not."""
+    """Return the value if Traefik accepts it as an IP address or range, or raise ValueError.
+
+    Python also accepts a netmask and an IPv6 zone, which Traefik does not.
+    """
     if re.fullmatch(r"[0-9a-fA-F.:]+(/(0|[1-9][0-9]*))?", value):
         with suppress(ValueError):
             ip_network(value, strict=False)

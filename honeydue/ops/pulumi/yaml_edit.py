@@ -44,7 +44,10 @@ class _Editor:
         """The new data of the nodes that keep their anchors, by their `id`."""
 
     def change(self, node: YamlNode, wanted: Any, key: YamlNode | None = None) -> None:
-        """`key` is the node's own, if it is a value in a block mapping."""
+        """Collect the edits that give a node the `wanted` value.
+
+        `key` is the node's key, if it is a value in a block mapping.
+        """
         has_parts = node.children and wanted and type(node.data) is type(wanted)
         now = self._kept.get(id(node.alias_of)) if node.alias_of else node.data
         if has_parts and isinstance(wanted, list):
@@ -76,7 +79,8 @@ class _Editor:
     def _change_merge(self, value: YamlNode, wanted: dict[str, Any]) -> dict[str, Any]:
         """Keep each source of a `<<`, unless it has an unwanted key. Return what they provide."""
         merged: dict[str, Any] = {}
-        for source in value.children if isinstance(value.data, list) else [value]:
+        sources = value.children if isinstance(value.data, list) else [value]
+        for source in sources:
             now = self._kept.get(id(source.alias_of), source.data)
             provided = {name: data for name, data in now.items() if name in wanted}
             self.change(source, provided)

@@ -17,10 +17,12 @@ def paths(file: Config, release: Config, history: History) -> list[str]:
     """
     if not isinstance(file.get(SECRETS) or {}, dict):
         raise OpsError(f"{SECRETS} must map names to values")
-    own = release.get(SECRETS) or {}
-    added = {name: text for name, text in (file.get(SECRETS) or {}).items() if name not in own}
+    stored = release.get(SECRETS) or {}
+    added = {name: text for name, text in (file.get(SECRETS) or {}).items() if name not in stored}
     configs = [file, *(other.settings for other in history.releases.values())]
-    secrets = [entry for config in configs for entry in (config.get(SECRETS) or {}).items()]
+    secrets: list[tuple[str, object]] = []
+    for config in configs:
+        secrets += (config.get(SECRETS) or {}).items()
 
     def is_encrypted(path: str, new: object) -> bool:
         setting = tuple(changes.short_name(path).split("."))

@@ -47,25 +47,25 @@ def requests_of_users(readings: Readings) -> Iterator[Line]:
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", cause, unknown=True)
     at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
-    for name, own in traffic.by_service(logged, readings.services).items():
-        counts = Counter[str](request.outcome for request in own)
+    for name, served in traffic.by_service(logged, readings.services).items():
+        counts = Counter[str](request.outcome for request in served)
         failed, slow, refused = (
             f"{counts[outcome]:,}" for outcome in ("failed", "slow", "refused")
         )
-        total = f"{len(own):,}{at_least}"
-        limited = f"{sum(request.is_rate_limited for request in own):,}"
-        yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(own, 0.95))
-        yield from _failing_service(readings, name, own)
+        total = f"{len(served):,}{at_least}"
+        limited = f"{sum(request.is_rate_limited for request in served):,}"
+        yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(served, 0.95))
+        yield from _failing_service(readings, name, served)
 
 
 def _failing_service(
     readings: Readings, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
     pods = active_pods(readings.objects.pods, name)
-    own = traffic.served_by(pods, logged)
-    if not (problem := requests.problem(name, own)):
+    served = traffic.served_by(pods, logged)
+    if not (problem := requests.problem(name, served)):
         return
-    finding = replace(problem, message="; ".join(describe_endpoints(readings.api, own)))
+    finding = replace(problem, message="; ".join(describe_endpoints(readings.api, served)))
     if problem.critical:
         finding = replace(finding, fix="", kind=Kind.RELEASE, service=name)
     yield finding

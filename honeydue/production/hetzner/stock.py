@@ -105,11 +105,12 @@ def how_to_order_another(
 
 def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
     """Return Hetzner's hint about its stock. An order can succeed or fail regardless."""
-    return {
-        Placement(filled(kind.name), filled(place.location.name)): bool(place.available)
-        for kind in types
-        for place in filled(kind.locations)
-    }
+    available = {}
+    for kind in types:
+        for place in filled(kind.locations):
+            placement = Placement(filled(kind.name), filled(place.location.name))
+            available[placement] = bool(place.available)
+    return available
 
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:

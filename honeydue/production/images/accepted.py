@@ -28,9 +28,12 @@ def _check(document: Any) -> None:
         raise ValueError("it must begin with `vulnerabilities:`")
     _refuse_unknown_keys("it", document, _SECTIONS)
     entries = document.get("vulnerabilities") or []
-    for entry in entries if isinstance(entries, list) else [None]:
+    malformed = "each vulnerability must be a list item with an `id:`"
+    if not isinstance(entries, list):
+        raise ValueError(malformed)
+    for entry in entries:
         if not (isinstance(entry, dict) and entry.get("id")):
-            raise ValueError("each vulnerability must be a list item with an `id:`")
+            raise ValueError(malformed)
         _refuse_unknown_keys(entry["id"], entry, _KEYS)
         expiry = entry.get("expired_at", date.max)
         # In quotes, trivy reads only a date with its time.
