@@ -14,6 +14,7 @@ from honeydue.ops.pulumi.backend import UpdateSummary
 from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.ops.vendors import images
 from honeydue.release.history.origin import Origin
+from honeydue.release.history.revision import Revision
 from honeydue.release.planning.dangers import missed_changes
 from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
@@ -42,6 +43,19 @@ def check(readings: Readings) -> Iterator[Line]:
             yield Finding(about, "unfinished", cause, WAIT_FOR_THE_LOCK, unknown=True)
     elif not history.unfinished:  # Otherwise `next_steps` reports the unfinished revision.
         yield from _unfinished_update(readings)
+        if history.deployed and history.was_left_by_an_older_version:
+            yield _warn_of_an_older_version(history.deployed)
+
+
+def _warn_of_an_older_version(deployed: Revision) -> Finding:
+    """A repair keeps the release that runs, so it cannot undo the other clone's rollback."""
+    cause = (
+        f"an older version of this program has applied {deployed}, for {deployed.user}. "
+        "Newer safeguards may be off, such as the one that keeps Cloudflare from caching "
+        "private responses. Update every clone"
+    )
+    fix = f"to apply the same release with this version: {suggest.ops('repair')}"
+    return warning_about("the release", "older version", cause, fix, kind=Kind.STATE)
 
 
 def _unfinished_update(readings: Readings) -> Iterator[Finding]:
