@@ -6,7 +6,8 @@ import copy
 from typing import Any
 
 import pytest
-from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
+from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.client import name_in
 from honeydue.clients.pulumi.state import Type
@@ -26,7 +27,11 @@ def night(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Night:
     night = Night(prod, monkeypatch)
     prod.edit({"honeydue:release": night.commit()})
     night.pulumi_up()
-    night.cluster.discard(Deployment, "worker")
+    del night.cluster.deployments["worker"]
+    for kind in (Deployment, ReplicaSet, Pod):
+        for name in night.cluster.names(kind):
+            if name.startswith("worker"):
+                night.cluster.discard(kind, name)
     prod.pulumi.resources = [
         entry
         for entry in prod.pulumi.resources
@@ -49,7 +54,8 @@ def test_a_deleted_worker_returns_only_with_consent(night: Night, has_new_code: 
 
 
 def test_a_repair_returns_the_worker_without_a_refusal(night: Night) -> None:
-    assert night.ops("repair --yes")[0] == 0
+    code, text = night.ops("repair --yes")
+    assert code == 0, text
     assert "worker" in night.cluster.names(Deployment)
 
 
