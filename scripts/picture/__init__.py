@@ -1,0 +1,1 @@
+"""`make picture`: regenerates the screens that the pages show."""
