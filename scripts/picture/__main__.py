@@ -1,64 +1,67 @@
-"""`make picture`: deploys a crashing commit, and renders the output of `ops deploy` as an SVG."""
+"""`make picture`: records screens in a rehearsal of its own, and writes them into the pages."""
 
 from __future__ import annotations
 
 import io
-import os
 import re
-import subprocess
-import sys
 import tempfile
-from contextlib import suppress
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 from rich.console import Console
 from rich.text import Text
 
-from honeydue.ops.frame import Outcome
-from rehearsal.environment import variables
+from rehearsal import serve
 from rehearsal.home import REPOSITORY, Home
+from scripts.picture.pages import fill_page
+from scripts.picture.scenes import play
+from scripts.picture.terminal import COLUMNS
+from tests.support.operator import Operator
 
 PICTURE: Final = REPOSITORY / "docs" / "failed-deploy.svg"
 
 
-def in_a_terminal(*command: str, **shell: str) -> tuple[int, str]:
-    """Return the exit code and the output. TERM=dumb keeps colors but disables the spinner."""
-    ours, theirs = os.openpty()
-    output = b""
-    environment = os.environ | shell | {"TERM": "dumb"}
-    with subprocess.Popen(command, stdout=theirs, stderr=theirs, env=environment) as process:
-        os.close(theirs)
-        with suppress(OSError):  # Linux raises this when the process exits.
-            while more := os.read(ours, 4096):
-                output += more
-    return process.returncode, output.decode().replace("\r\n", "\n")
+def record_screens() -> dict[str, str]:
+    """Record the screens in a temporary copy of the project, so that each run begins alike."""
+    with tempfile.TemporaryDirectory(prefix="honeydue-picture-") as name:
+        folder = Path(name).resolve()
+        checkout = Operator.in_folder(folder).checkout
+        home = checkout / ".rehearsal"  # where the stack's settings look for the application
+        try:
+            return play(Operator(checkout, home, {"XDG_STATE_HOME": str(folder / "state")}))
+        finally:
+            serve.down(Home(home))
 
 
-def behave(kind: str) -> None:
-    subprocess.run([sys.executable, "-m", "rehearsal", "behave", "api", kind], check=True)
-
-
-def main() -> int:
-    """Generate the picture. Requires a running rehearsal."""
-    os.environ.update(variables(Home.current()))
-    behave("crashes")
-    try:
-        with tempfile.TemporaryDirectory() as folder:
-            command = (sys.executable, "-m", "honeydue.ops", "deploy", "--yes")
-            code, output = in_a_terminal(*command, XDG_STATE_HOME=folder)
-    finally:
-        behave("ok")
-    print(output)
-    if code != Outcome.ROLLED_BACK:
-        return 1
-    console = Console(file=io.StringIO(), record=True, width=110)
-    output = output.replace(folder, "~/.local/state")  # where an operator's logs are
-    console.print(Text.from_ansi(f"$ ops deploy --yes\n{output.rstrip()}"))
+def write_picture(screen: str) -> None:
+    """Render a screen with its colors as an SVG."""
+    console = Console(file=io.StringIO(), record=True, width=COLUMNS)
+    console.print(Text.from_ansi(screen))
     picture = console.export_svg(title="", unique_id="deploy")
     PICTURE.write_text(re.sub(r"(?s)@font-face \{.*?\}", "", picture))  # Remove web fonts.
-    print("Wrote docs/failed-deploy.svg")
-    return 0
+    print(f"Wrote {PICTURE.relative_to(REPOSITORY)}")
+
+
+def write_pages(screens: Mapping[str, str]) -> None:
+    """Write the screens, without their colors, into each page that has a block for one."""
+    plain = {name: Text.from_ansi(screen).plain for name, screen in screens.items()}
+    for page in (REPOSITORY / "README.md", *sorted((REPOSITORY / "docs").rglob("*.md"))):
+        old = page.read_text()
+        try:
+            new = fill_page(old, plain)
+        except LookupError as error:
+            raise SystemExit(f"error: {page}: {error}") from None
+        if new != old:
+            page.write_text(new)
+            print(f"Wrote {page.relative_to(REPOSITORY)}")
+
+
+def main() -> None:
+    screens = record_screens()
+    write_picture(screens["failed-deploy"])
+    write_pages(screens)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
