@@ -7,7 +7,7 @@ import pulumi
 from honeydue.local.waiting import Report
 
 
-def progress(prefix: str = "") -> Report:
+def progress() -> Report:
     """Return a function that shows a line of progress, unless it repeats the previous one.
 
     That function raises if Pulumi has exited, which stops the deploy. So a step must call it often.
@@ -18,7 +18,7 @@ def progress(prefix: str = "") -> Report:
     def report(line: str) -> None:
         nonlocal shown
         log = pulumi.log.debug if line == shown else pulumi.log.info
-        context.copy().run(log, prefix + line, ephemeral=True)
+        context.copy().run(log, line, ephemeral=True)
         shown = line
 
     return report
