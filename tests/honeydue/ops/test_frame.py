@@ -11,6 +11,7 @@ from honeydue.clients.kubernetes.lock import current
 from honeydue.ops.pulumi.stack import Stack
 from tests.support.fake_production import HOST, LOCKED, NODES, FakeProduction
 from tests.support.fake_program import FakeProgram
+from tests.support.fake_pulumi import secure
 from tests.support.fake_workloads import add_deployment
 from tests.support.releases import started
 
@@ -187,3 +188,21 @@ def test_the_advice_after_a_danger_keeps_the_variables_of_the_run(
     monkeypatch.setenv("HONEYDUE_NO_VERIFY", "1")
 
     prod.refuses(f"{command} --yes", f"HONEYDUE_NO_VERIFY=1 ops {command} ")
+
+
+@pytest.mark.parametrize("command", ["deploy aaaaaaa", "rollback"])
+def test_a_dry_run_prints_the_same_choices_as_the_refusal(
+    prod: FakeProduction, command: str
+) -> None:
+    program = FakeProgram(prod)
+    program.up({"secrets.SECRET_KEY": secure("a-first-value")})
+    program.up({"release": "bbbbbbb", "secrets.SECRET_KEY": secure("a-rotated-value")})
+    prod.refuses(f"{command} --yes", "DANGER")
+    choices = prod.output.partition("  fix: ")[2]
+    assert "--allow-danger" in choices
+
+    assert prod.changes_nothing(f"{command} --dry-run") == 0
+    assert prod.output.endswith(f"  fix: {choices}Nothing was changed.\n")
+
+    assert prod.changes_nothing(f"{command} --dry-run --allow-danger") == 0
+    assert "fix:" not in prod.output

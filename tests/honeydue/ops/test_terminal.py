@@ -57,3 +57,11 @@ def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> 
     output = on_a_terminal(WAIT)
     for shown in ("Pulumi makes its preview", "━", "api: 1 of 2 ready [bold]", POD, *TABLE):
         assert shown in output
+
+
+LONG_WARNING: Final = "from honeydue.ops import terminal; terminal.warn(' '.join(['word'] * 30))"
+
+
+def test_a_terminal_gets_wrapped_lines_and_a_log_whole_ones() -> None:
+    assert [len(row) for row in on_a_terminal(LONG_WARNING).splitlines()] == [98, 68]
+    assert subprocess.check_output([sys.executable, "-c", LONG_WARNING]).count(b"\n") == 1

@@ -78,6 +78,17 @@ def test_a_pipe_gets_each_wait_once(
     assert capsys.readouterr().err == "Waiting for git …\nWaiting for the cluster …\n"
 
 
+def test_a_log_gets_a_commands_own_wait_once(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(terminal, "_after", lambda _, action: nullcontext(action()))
+    with terminal.showing_slow_requests():
+        for _ in ("a deploy", "its rollback"):
+            with terminal.waiting("Comparing"):
+                pass
+    assert capsys.readouterr().out == "Comparing …\n"
+
+
 @pytest.mark.usefixtures("production")
 def test_a_slow_response_prints_nothing_to_a_pipe_or_cron_mail(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -12,6 +12,7 @@ from werkzeug.wrappers import Response
 from honeydue.clients.kubernetes.client import NAME, NAMESPACE
 from honeydue.health.pods import DECLARED
 from honeydue.production.application.annotations import CHANGED_BY
+from scripts.bench.__main__ import PHASES
 from tests.support.fake_cluster import NO_RESPONSE, ago, pod
 from tests.support.fake_production import CLOUDFLARE, HOST, NODES, FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -81,7 +82,8 @@ def test_many_paths_fit_on_one_line_and_stay_in_the_history(
     prod.pulumi.during_update = verify
     assert prod.ops("deploy bbbbbbb --yes") == 0
     assert max(map(len, prod.output.rpartition("\n\n")[2].splitlines())) <= 100
-    assert re.search(r"verified +new pods for 60 s, .*/0/.*, and 29 more\n", prod.output)
+    assert re.search(r"verified +health checks, .*/0/.*, and 29 more\n", prod.output)
+    assert re.search(r"observed +the new pods, for 60 s\n", prod.output)
     assert prod.ops("releases") == 0
     assert len(prod.output.splitlines()) == 1 + 2 * len(program.history.revisions)
     assert prod.ops("releases --json") == 0
@@ -265,3 +267,22 @@ def test_a_failed_first_deploy_claims_nothing_that_it_has_not_checked(
     assert prod.ops("deploy badbad0 --yes --no-rollback") == 4
     assert ending(prod)[0] == "The deploy failed. Production has had no successful deploy yet."
     assert "all are up" not in prod.output
+
+
+@pytest.mark.parametrize("stop", [{"stopped": True}, {"services.api.replicas": 0}])
+def test_a_stop_that_the_operator_has_asked_for_needs_no_attention(
+    prod: FakeProduction, program: FakeProgram, stop: dict[str, object]
+) -> None:
+    program.edit(stop)
+    assert prod.ops("deploy --settings-only --yes") == 0
+    verdict, api, *others = ending(prod)
+    assert verdict.endswith("stopped as you asked.")
+    assert api.startswith("api STOPPED")
+    assert not any(line.startswith("fix:") for line in others)
+
+
+@pytest.mark.usefixtures("program")
+def test_the_last_phase_of_the_benchmark_ends_with_the_verdict(prod: FakeProduction) -> None:
+    *_, marker = PHASES.values()
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    assert [line for line in prod.output.splitlines() if marker in line] == [ending(prod)[0]]
