@@ -9,8 +9,8 @@ from typing import Final
 from honeydue import suggest
 from honeydue.clients.cloudflare import Record, zone_of
 from honeydue.clients.pulumi.state import State, Type
-from honeydue.config import stacks
-from honeydue.config.changes import Config, value
+from honeydue.config.changes import Config
+from honeydue.config.infrastructure import read_infrastructure
 from honeydue.config.loading.parsing import read_services
 from honeydue.config.models import services
 from honeydue.config.models.settings import Settings
@@ -28,12 +28,12 @@ def of_the_zone(
     config: Config, shell: suggest.Shell, stack: str, read: Callable[[], Sequence[Record]]
 ) -> list[Reminder]:
     """Return the reminders. It calls `read` only if there can be any, which raises OpsError."""
-    is_moving = value(config, "honeydue:move")
-    if not is_moving and value(config, "honeydue:dns.ssl") != "flexible":
+    infrastructure = read_infrastructure(config)
+    if not infrastructure.is_moving and infrastructure.ssl != "flexible":
         return []
     records, hosts = read(), services.hosts(read_services(stack, config).values())
     deploy = shell.command("ops", "deploy --settings-only")
-    if is_moving:  # The move has renamed our records, and only DNS records its progress.
+    if infrastructure.is_moving:  # Only the renamed DNS records show when the users moved.
         renamed = [
             record.modified_on for record in records if is_ours(record) and record.name in hosts
         ]
@@ -47,13 +47,13 @@ def of_the_zone(
         remove = shell.command("pulumi", "config rm honeydue:move")
         fix = f"delete the old servers and their DNS records, then: {remove} && {deploy}"
         return [Reminder(str(moved + CLEAN_UP_AFTER), "the move", "not cleaned up", cause, fix)]
-    own = Owner(value(config, "honeydue:cluster.name") or stacks.cluster(stack), stack)
-    if not hosts or other_hosts(records, own, hosts, value(config, "honeydue:dns.zone")):
+    owner = Owner(infrastructure.cluster_name(stack), stack)
+    if not hosts or other_hosts(records, owner, hosts, infrastructure.zone):
         return []
     cause = "honeydue:dns.ssl is flexible, so passwords cross the internet unencrypted. "
     cause += "No other host in the zone needs that mode"
     edits = ["config set --path honeydue:dns.ssl strict"]
-    if value(config, "honeydue:dns.manageZone") in (False, "false"):
+    if not infrastructure.manages_zone:
         edits.append("config rm --path honeydue:dns.manageZone")
     fix = " && ".join([*(shell.command("pulumi", edit) for edit in edits), deploy])
     return [Reminder(str(date.min), "the zone", "not encrypted", cause, fix)]
