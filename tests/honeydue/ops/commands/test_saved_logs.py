@@ -7,12 +7,13 @@ import re
 import threading
 import tracemalloc
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from unittest import mock
 
 import httpx2
 import pytest
 
-from honeydue.diagnostics.saved_logs import CHARACTERS
+from honeydue.diagnostics.saved_logs import CHARACTERS, LINES
 from honeydue.local.local_files import local_folder
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_workloads import add_deployment, add_log, log_line
@@ -171,3 +172,37 @@ def test_grep_holds_only_the_saved_logs_of_one_moment_in_memory(prod: FakeProduc
     finally:
         tracemalloc.stop()
     assert peak < file.stat().st_size / 3
+
+
+def many_lines(count: int, width: int) -> list[str]:
+    return [log_line(f"02.{number:06}", "x" * width) for number in range(count)]
+
+
+@pytest.mark.parametrize(
+    ("count", "width", "is_cut"),
+    [(LINES - 1, 1, False), (LINES, 1, True), (2000, 600, True), (1, CHARACTERS, True)],
+)
+def test_a_log_that_was_cut_is_named_with_its_beginning(
+    prod: FakeProduction, count: int, width: int, *, is_cut: bool
+) -> None:
+    add_log(prod, "api-1", log_line("01.0", "ERROR"), *many_lines(count, width))
+    add_log(prod, "api-2", log_line("00.0", "quiet"))
+    restart(prod)
+    prod.cluster.pods.clear()
+
+    assert shown(prod, f"api {SINCE} --grep error") == ([] if is_cut else ["ERROR"])
+    begins = f"{datetime(2026, 12, 26, 3, 0, 2, tzinfo=UTC).astimezone():%d %b %H:%M:%S}"
+    notes = re.findall(r"The saved log of (\S+) was cut.* begins at (.*)\.", prod.output)
+    assert notes == ([("api-1", begins)] if is_cut else [])
+
+
+def test_a_cut_is_not_reported_if_no_requested_line_is_missing(prod: FakeProduction) -> None:
+    add_log(prod, "api-1", log_line("01.0", "ERROR"), *many_lines(LINES, 1))
+    restart(prod)
+    assert shown(prod, "api --grep error") == ["ERROR"], "the pod still has the line"
+    assert "was cut" not in prod.output
+
+    prod.cluster.pods.clear()
+    for arguments in ("api", "api --since 2026-12-26T03:00:02.004Z"):
+        assert shown(prod, arguments)
+        assert "was cut" not in prod.output
