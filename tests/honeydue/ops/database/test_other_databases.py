@@ -200,6 +200,33 @@ def test_a_rollback_that_ends_the_backups_warns_and_so_does_status(prod: FakePro
     assert "--secret --path honeydue:secrets.DSN" in found["fix"]
 
 
+@pytest.mark.parametrize(
+    ("edits", "is_a_danger"),
+    [
+        ({"database.others.DSN": False}, True),
+        ({"secrets.DSN": None}, True),
+        ({"secrets.DSN": secure(URL.replace("accounts", "restored"))}, False),
+        (
+            {
+                "database.others": {"DSN": False, "DSN_DIRECT": True},
+                "secrets.DSN_DIRECT": secure(URL.replace("id.", "direct.")),
+            },
+            False,
+        ),
+    ],
+    ids=["excluded", "removed", "a restored name", "the advice for a pooler"],
+)
+def test_a_deploy_that_ends_the_backups_is_a_danger(
+    prod: FakeProduction, edits: dict[str, object], *, is_a_danger: bool
+) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({"secrets.DSN": secure(URL), "database.others.DSN": True})
+    program.edit(edits)
+    assert prod.ops("deploy --settings-only --yes") == is_a_danger
+    assert ("DANGER: the database of DSN will no longer be backed up" in prod.output) == is_a_danger
+
+
 @pytest.mark.usefixtures("jobs")
 def test_a_restore_names_every_secret_that_must_change(prod: FakeProduction) -> None:
     use_the_pooler(prod)
