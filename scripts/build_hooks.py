@@ -15,7 +15,7 @@ from hatchling.metadata.plugin.interface import MetadataHookInterface
 _PAGES: Final = (
     *("your-application", "how-it-works", "setup", "trial", "moving-in", "runbook"),
     *("deploying", "configuration", "services", "nodes", "database", "monitoring"),
-    *("troubleshooting", "dangerous-changes", "recovery", "stolen-laptop"),
+    *("troubleshooting", "dangerous-changes", "restore", "recovery", "stolen-laptop"),
     *("advanced/ci", "advanced/cloudflare", "advanced/extras", "advanced/staging"),
     *("reference/commands", "reference/deploys", "reference/limits", "reference/settings"),
 )

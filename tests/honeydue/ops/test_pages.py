@@ -76,6 +76,15 @@ def test_change_the_databases_password(prod: FakeProduction) -> None:
     assert program.running("secrets.POSTGRES_PASSWORD") == "a-new-password"
 
 
+def test_give_the_backups_more_room(prod: FakeProduction) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({})
+    assert paste(prod, block("database.md", "Limits")) == 0
+    assert program.running("database.backups.disk") == "50Gi"
+    assert program.running("database.backups.memory") == "1Gi"
+
+
 @pytest.mark.parametrize(("op", "stored"), [('echo "+a b"', "+a b"), ("return 1", None)])
 def test_a_secret_from_a_password_manager(tmp_path: Path, op: str, stored: str | None) -> None:
     tools = f"op() {{ {op}; }}; pulumi() {{ cat > secret; }}\n"
@@ -88,7 +97,7 @@ def test_a_secret_from_a_password_manager(tmp_path: Path, op: str, stored: str |
 @pytest.mark.gate
 def test_copy_a_few_rows_back(tmp_path_factory: pytest.TempPathFactory) -> None:
     folder = tmp_path_factory.mktemp("server")
-    script = 'ops() { shift 3; psql "$@"; }\n' + block("database.md", "Copy a few rows back")
+    script = 'ops() { shift 3; psql "$@"; }\n' + block("restore.md", "Copy a few rows back")
     command = ["sh", "-c", script.replace("/tmp/", f"{folder}/")]
     table = "CREATE TABLE tasks (id int PRIMARY KEY, user_id int); INSERT INTO tasks VALUES "
     with Postgres(folder) as server:
