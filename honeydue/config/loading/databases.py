@@ -50,11 +50,11 @@ class Use(NamedTuple):
 def errors(settings: Settings) -> Iterator[Error]:
     """Check that no database is left without a backup by mistake."""
     if settings.database.backups:
-        yield from _in_secrets(settings)
-        yield from _outside_of_secrets(settings)
+        yield from _check_addresses_in_secrets(settings)
+        yield from _check_addresses_outside_secrets(settings)
 
 
-def _in_secrets(settings: Settings) -> Iterator[Error]:
+def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
     stack, listed = settings.stack, settings.database.others
     backed_up, undecided = other_databases.backed_up(settings), other_databases.undecided(settings)
     for name in sorted(settings.secrets):
@@ -74,13 +74,13 @@ def _in_secrets(settings: Settings) -> Iterator[Error]:
             yield Error(place, cause, NEXT_LINE.join(steps))
 
 
-def _outside_of_secrets(settings: Settings) -> Iterator[Error]:
+def _check_addresses_outside_secrets(settings: Settings) -> Iterator[Error]:
     """Check the addresses that no secret has. One that a secret has too is judged there."""
     known = list(chain.from_iterable(other_databases.in_secrets(settings).values()))
     uses = {
         use.place: use
         for use in _find_uses(settings)
-        if not any(_leads_to(use.connection, connection) for connection in known)
+        if not any(_is_same_database(use.connection, connection) for connection in known)
     }
     replaced = [place for place, use in uses.items() if _is_replaceable(use)]
     for place, use in uses.items():
@@ -92,7 +92,7 @@ def _outside_of_secrets(settings: Settings) -> Iterator[Error]:
         yield Error(place, "points to another database, which is not backed up", fix)
 
 
-def _leads_to(used: Connection, known: Connection) -> bool:
+def _is_same_database(used: Connection, known: Connection) -> bool:
     """Return True if both are one database.
 
     A service may have only the database's name, and get its host in a way that we do not know.
@@ -167,7 +167,9 @@ def others_of(services: Collection[Service], settings: Settings) -> list[str]:
     gets_shared = any(service.secrets == ALL for service in services)
     for use in _find_uses(settings):
         is_given = gets_shared if use.place[0] == "environment" else use.place[:2] in places
-        if is_given and not any(_leads_to(use.connection, connection) for connection in in_use):
+        if is_given and not any(
+            _is_same_database(use.connection, connection) for connection in in_use
+        ):
             names.add(key(use.place))
     return sorted(names)
 
@@ -180,7 +182,9 @@ def find_mentions(other: str, settings: Settings) -> list[str]:
         if any(other_databases.is_same(direct, connection) for connection in connections):
             names.append(name)
     for use in _find_uses(settings):
-        if _leads_to(use.connection, direct) or other_databases.is_same(direct, use.connection):
+        if _is_same_database(use.connection, direct) or other_databases.is_same(
+            direct, use.connection
+        ):
             names.append(key(use.place))
     return list(dict.fromkeys(names))
 
@@ -194,7 +198,7 @@ def _find_uses(settings: Settings) -> Iterator[Use]:
         for use in (*_find_whole(text, values, settings), *_find_parts(text, values, settings)):
             # Prisma and others need a URL to build, but a build has no database of its own.
             is_a_dummy = text.kind == "argument" and use.connection["host"] in _LOOPBACK
-            if not (is_a_dummy or _leads_to(use.connection, settings.direct_connection)):
+            if not (is_a_dummy or _is_same_database(use.connection, settings.direct_connection)):
                 yield use
 
 
@@ -215,12 +219,14 @@ def _find_whole(text: GivenText, values: Mapping[str, str], settings: Settings) 
     names += [found["braced"] or found["bare"] for found in _OF_A_SHELL.finditer(expanded)]
     referenced = "\n\n".join(values.get(name, "") for name in names if name != text.name)
     taken_over = set(map(Address.of, other_databases.connections_in(referenced, settings)))
-    for connection in other_databases.connections_in(_as_in_a_shell(expanded, values), settings):
+    for connection in other_databases.connections_in(
+        _expand_like_a_shell(expanded, values), settings
+    ):
         if Address.of(connection) not in taken_over:
             yield Use(text.place, connection)
 
 
-def _as_in_a_shell(text: str, values: Mapping[str, str]) -> str:
+def _expand_like_a_shell(text: str, values: Mapping[str, str]) -> str:
     """Replace the references that a script, or the application itself, would."""
 
     def replace(found: re.Match[str]) -> str:

@@ -12,14 +12,16 @@ from honeydue.config.models import validators
 _UNREADABLE: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion)
 
 
-def _blocks(text: str, label: str) -> int:
+def _count_pem_blocks(text: str, label: str) -> int:
     """Count each BEGIN on a line of its own. Go and OpenSSL need that; `cryptography` does not."""
     return [line.rstrip() for line in text.split("\n")].count(f"-----BEGIN {label}-----")
 
 
 def private_key(text: str) -> str:
     with suppress(*_UNREADABLE):
-        if _blocks(text, "PRIVATE KEY") and load_pem_private_key(text.encode(), password=None):
+        if _count_pem_blocks(text, "PRIVATE KEY") and load_pem_private_key(
+            text.encode(), password=None
+        ):
             return text
     raise ValueError("must be the content of the whole key file, from BEGIN to END")
 
@@ -30,7 +32,7 @@ def ca_certificates(text: str) -> str:
         found = x509.load_pem_x509_certificates(text.encode())
         has_a_ca = any(map(_is_a_ca, found))
     # The library skips a private key, and a certificate that was cut off.
-    if not 0 < len(found) == _blocks(text, "CERTIFICATE") == text.count("-----BEGIN"):
+    if not 0 < len(found) == _count_pem_blocks(text, "CERTIFICATE") == text.count("-----BEGIN"):
         raise ValueError("must be PEM certificates only, each from BEGIN to END")
     if not has_a_ca:
         raise ValueError("is a server certificate, not a CA certificate")

@@ -21,7 +21,7 @@ def errors(given: Config) -> Iterator[Error]:
     """Report an exceeded limit at the longest of the values that count towards it."""
     sizes = {place: len(str(value).encode(errors="replace")) for place, value in leaves(given)}
     passed = {
-        f"honeydue:{key}": section if isinstance(section, str) else _as_go_writes(section)
+        f"honeydue:{key}": section if isinstance(section, str) else _encode_like_go(section)
         for key, section in given.items()
     }
     if len(json.dumps(passed)) > SETTINGS_BYTES:  # as Pulumi's Python runtime encodes them
@@ -42,7 +42,7 @@ def errors(given: Config) -> Iterator[Error]:
         )
 
 
-def _as_go_writes(value: object) -> str:
+def _encode_like_go(value: object) -> str:
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=str)
     return re.sub("[<>&\u2028\u2029]", lambda found: f"\\u{ord(found[0]):04x}", text)
 

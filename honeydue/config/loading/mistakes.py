@@ -54,8 +54,8 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
     yield from spelling.errors(given, spelled)
     yield from limits.errors(given)
-    yield from _named_secure(given, spelled)
-    yield from _unknown_in_the_move(given)
+    yield from _check_name_secure(given, spelled)
+    yield from _check_keys_of_move(given)
     zone = str(value(given, "dns.zone"))
     for place, setting in leaves(given):
         if not isinstance(setting, str):
@@ -75,7 +75,7 @@ def in_values(given: Config, spelled: Config) -> Iterator[Error]:
                 yield Error(place, str(error))
 
 
-def _named_secure(given: Config, spelled: Config) -> Iterator[Error]:
+def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
     """Yield an error for a variable or a secret that is named `secure`.
 
     Pulumi takes a section whose only key is `secure` for an encrypted value.
@@ -90,7 +90,7 @@ def _named_secure(given: Config, spelled: Config) -> Iterator[Error]:
             yield Error(place, NOT_ENCRYPTED)
 
 
-def _unknown_in_the_move(given: Config) -> Iterator[Error]:
+def _check_keys_of_move(given: Config) -> Iterator[Error]:
     if isinstance(move := given.get("move"), dict):
         for name in move.keys() - {*Move.model_fields, *RETIRED_KEYS}:
             yield Error(("move", name), UNKNOWN)
@@ -98,24 +98,24 @@ def _unknown_in_the_move(given: Config) -> Iterator[Error]:
 
 def in_settings(settings: Settings) -> Iterator[Error]:
     """Check how the settings fit together, once each is valid by itself."""
-    yield from _variables(settings)
-    yield from _public_variables(settings)
+    yield from _check_variables(settings)
+    yield from _check_public_variables(settings)
     yield from plaintext_mistakes.errors(settings)
     yield from reference_mistakes.errors(settings)
-    yield from _safeguards(settings)
+    yield from _check_safeguards(settings)
     yield from databases.errors(settings)
     for service in settings.services.values():
-        yield from _service(service)
-        yield from _allow_lists(service)
+        yield from _check_service(service)
+        yield from _check_allow_lists(service)
 
 
-def _safeguards(settings: Settings) -> Iterator[Error]:
+def _check_safeguards(settings: Settings) -> Iterator[Error]:
     for problem in unconfigured_warnings(settings.config):
         place = short_name(SAFEGUARDS[problem.about][0]).split(".")
         yield Error(tuple(place), f"is not set, so {problem.cause}", problem.fix)
 
 
-def _variables(settings: Settings) -> Iterator[Error]:
+def _check_variables(settings: Settings) -> Iterator[Error]:
     stack = settings.stack
     for name in settings.environment.keys() & settings.secrets.keys():
         steps = (
@@ -144,7 +144,7 @@ def _is_honeydue(settings: Settings) -> bool:
     return all(APPLICATION in name for name in (settings.dns.zone, settings.cluster.name))
 
 
-def _public_variables(settings: Settings) -> Iterator[Error]:
+def _check_public_variables(settings: Settings) -> Iterator[Error]:
     """Yield an error for each `NEXT_PUBLIC_` variable that no build gets.
 
     Next.js silently leaves such a variable undefined unless its build gets it.
@@ -157,7 +157,7 @@ def _public_variables(settings: Settings) -> Iterator[Error]:
             yield Error(("environment", name), cause, fix)
 
 
-def _service(service: Service) -> Iterator[Error]:
+def _check_service(service: Service) -> Iterator[Error]:
     place = ("services", service.name)
     if service.pre_deploy and "DB_HOST" in service.pre_deploy.environment:
         cause = "would keep migrations on this server if the application moves to another"
@@ -172,7 +172,7 @@ def _service(service: Service) -> Iterator[Error]:
             yield Error((*place, "files", path), cause, fix)
 
 
-def _allow_lists(service: Service) -> Iterator[Error]:
+def _check_allow_lists(service: Service) -> Iterator[Error]:
     """Yield an error for an allow list with Cloudflare's ranges, which rejects visitors.
 
     A cluster that is set up manually often admits only Cloudflare in this way.

@@ -100,14 +100,14 @@ def _looks_secret(name: str, text: str) -> bool:
     if _has_a_password_or_a_key(text):
         return True
     for key, value in [*_PAIR.findall(text), *_OPTION.findall(text)]:
-        if _is_secret_value(_words(key), value):
+        if _is_secret_value(_split_into_words(key), value):
             return True
-        if _NAMES_AN_ID.search(_words(key)):
+        if _NAMES_AN_ID.search(_split_into_words(key)):
             text = text.replace(value, "ID")  # Without its name, it would look generated.
-    return _is_secret_value(_words(name), text)
+    return _is_secret_value(_split_into_words(name), text)
 
 
-def _words(name: str) -> str:
+def _split_into_words(name: str) -> str:
     return re.sub(r"[\W_]+|(?<=[a-z])(?=[A-Z])", " ", name).lower().strip()
 
 

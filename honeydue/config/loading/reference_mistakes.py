@@ -29,13 +29,13 @@ _INSTEAD: Final = {
 def errors(settings: Settings) -> Iterator[Error]:
     for text in list_texts(settings):
         known = _known_names(text, settings)
-        yield from _in_composes_spelling(text, known)
-        yield from _halved_dollars(text)
+        yield from _check_compose_syntax(text, known)
+        yield from _check_double_dollars(text)
         if text.is_expanded:
-            yield from _unescaped_password(text, settings)
-            yield from _unresolved(text, settings, known)
+            yield from _check_password_in_url(text, settings)
+            yield from _check_unresolved_references(text, settings, known)
         else:
-            yield from _never_expanded(text, known)
+            yield from _check_unexpanded_references(text, known)
 
 
 def _known_names(text: GivenText, settings: Settings) -> set[str]:
@@ -47,7 +47,7 @@ def _known_names(text: GivenText, settings: Settings) -> set[str]:
     return names
 
 
-def _in_composes_spelling(text: GivenText, known: Collection[str]) -> Iterator[Error]:
+def _check_compose_syntax(text: GivenText, known: Collection[str]) -> Iterator[Error]:
     """Yield an error if the whole value is `$NAME` or `${NAME}`, as in Docker Compose.
 
     Inside a longer value, `$NAME` may be meant for a shell or for the application.
@@ -62,7 +62,7 @@ def _in_composes_spelling(text: GivenText, known: Collection[str]) -> Iterator[E
         yield Error(text.place, cause, fix)
 
 
-def _halved_dollars(text: GivenText) -> Iterator[Error]:
+def _check_double_dollars(text: GivenText) -> Iterator[Error]:
     """Yield an error for a `$$` in a command, which Kubernetes turns into `$`.
 
     Before a name or a bracket, as in `$$HOME` or `$$(date)`, the escape is deliberate.
@@ -73,23 +73,23 @@ def _halved_dollars(text: GivenText) -> Iterator[Error]:
         yield Error(text.place, "has $$, which Kubernetes turns into $", "write $$$$ to get $$")
 
 
-def _never_expanded(text: GivenText, known: Collection[str]) -> Iterator[Error]:
+def _check_unexpanded_references(text: GivenText, known: Collection[str]) -> Iterator[Error]:
     # A password, or a script in a file, may have `$(A)` for its own reasons.
     may_be_unknown = text.kind in ("variable", "argument")
-    for name in _meant_references(text.value, known):
+    for name in _list_intended_references(text.value, known):
         if name in known or may_be_unknown:
             cause = f"has $({name}), which only a service's `environment` or `command` would expand"
             yield Error(text.place, cause, _INSTEAD.get(text.kind, _MOVE_IT))
 
 
-def _unescaped_password(text: GivenText, settings: Settings) -> Iterator[Error]:
+def _check_password_in_url(text: GivenText, settings: Settings) -> Iterator[Error]:
     url = re.search(r"://[^/\s]*:\$\((\w+)\)@", text.value)
     if url and not re.fullmatch(_IN_A_PASSWORD, settings.secret_values.get(url[1], "")):
         cause = f"has $({url[1]}) in a URL, but that password has characters that would break it"
         yield Error(text.place, cause, "refer to a second secret with it percent-encoded")
 
 
-def _meant_references(text: str, known: Collection[str]) -> list[str]:
+def _list_intended_references(text: str, known: Collection[str]) -> list[str]:
     """Return each `$(NAME)` in the text that seems to be meant for Kubernetes.
 
     A name that is unknown and not in capitals, as in `$(date)`, is meant for a shell.
@@ -101,7 +101,9 @@ def _meant_references(text: str, known: Collection[str]) -> list[str]:
     ]
 
 
-def _unresolved(text: GivenText, settings: Settings, known: Collection[str]) -> Iterator[Error]:
+def _check_unresolved_references(
+    text: GivenText, settings: Settings, known: Collection[str]
+) -> Iterator[Error]:
     """Yield an error for each `$(NAME)` whose variable the pods do not get.
 
     Kubernetes leaves a reference as it is if the container has no such variable.
@@ -111,7 +113,7 @@ def _unresolved(text: GivenText, settings: Settings, known: Collection[str]) -> 
     own_job = text.service.pre_deploy
     if text.place[2] == "entrypoint" and own_job and not own_job.entrypoint:
         workloads += filter(None, [text.service.pre_deploy_job])  # It inherits the entrypoint.
-    for name in _meant_references(text.value, known):
+    for name in _list_intended_references(text.value, known):
         if not all(_is_given(name, text, workload, settings) for workload in workloads):
             cause = f"has $({name}), but the pods get no such variable, so it would stay literal"
             fix = f"add it to the service's `secrets` or `environment`, or write $$({name})"

@@ -36,10 +36,10 @@ def errors(given: Config, spelled: Config) -> Iterator[Error]:
         elif isinstance(resolved(typed), int | float) and _is_a_variable(place):
             yield Error(place, _NO_STRING, f"check that it is the value you meant, and {QUOTE}")
         elif isinstance(typed, str) and typed != as_text(value) and _is_text(place):
-            yield from _difference(place, typed, value)
+            yield from _compare_with_typed(place, typed, value)
 
 
-def _difference(place: Place, typed: str, value: object) -> Iterator[Error]:
+def _compare_with_typed(place: Place, typed: str, value: object) -> Iterator[Error]:
     if typed[:1].isspace() and typed.split() == str(value).split():
         yield Error(place, "begins with an empty line, which Pulumi drops", "delete that line")
     elif not isinstance(typed, Plain):

@@ -83,7 +83,9 @@ class _Reader:
         start, end = event.start_mark.index, event.end_mark.index
         if isinstance(event, yaml.AliasEvent):
             if not (target := self._anchors.get(str(event.anchor))):
-                raise _error("a value that begins with * is an alias, so put it in quotes", event)
+                raise _build_error(
+                    "a value that begins with * is an alias, so put it in quotes", event
+                )
             return replace(target, start=start, end=end, children=[], alias_of=target)
         node = YamlNode(start, end)
         if isinstance(event, yaml.ScalarEvent):
@@ -120,7 +122,7 @@ class _Reader:
         if isinstance(opening, yaml.SequenceStartEvent):
             node.data = items
         else:
-            node.data = _mapping(items, opening)
+            node.data = _build_mapping(items, opening)
             self._refuse_a_duplicate(node.children[::2])
 
     def _refuse_a_duplicate(self, keys: list[YamlNode]) -> None:
@@ -132,10 +134,10 @@ class _Reader:
                 raise DuplicateKeyError(f"has the same key on lines {lines[0]} and {lines[1]}")
 
 
-def _mapping(items: list[Any], opening: Any) -> dict[str, Any]:
+def _build_mapping(items: list[Any], opening: Any) -> dict[str, Any]:
     """Return the mapping of alternating keys and values, with any `<<` merged in."""
     if not all(isinstance(key, str) for key in items[::2]):
-        raise _error("a value that begins with {{ needs quotes", opening)
+        raise _build_error("a value that begins with {{ needs quotes", opening)
     entries = dict(zip(items[::2], items[1::2], strict=True))
     sources = entries.pop("<<", [])
     merged: dict[str, Any] = {}
@@ -143,12 +145,12 @@ def _mapping(items: list[Any], opening: Any) -> dict[str, Any]:
         sources = [sources]
     for source in reversed(sources):  # In YAML, the earlier of two merged mappings wins.
         if not isinstance(source, dict):
-            raise _error("<< must be followed by a mapping", opening)
+            raise _build_error("<< must be followed by a mapping", opening)
         merged |= source
     return merged | entries
 
 
-def _error(problem: str, event: Any) -> yaml.YAMLError:
+def _build_error(problem: str, event: Any) -> yaml.YAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
 
 

@@ -27,7 +27,7 @@ def check(plan: Plan) -> None:
 
     is_new_login = "docker:registryAuth" in changed
     if is_new_login and _is_rejected(READING_TOKEN, registry.may(reader, "", "read")):
-        raise _rejection(reader, READING_TOKEN, "pull images")
+        raise _explain_rejection(reader, READING_TOKEN, "pull images")
 
     built = services.built(settings.services)
     is_new_writer = is_new_login or any(path.startswith("honeydue:registry") for path in changed)
@@ -35,7 +35,7 @@ def check(plan: Plan) -> None:
         writer = replace(registry.push_credentials(settings), timeout=OPTIONAL_SECONDS)
         image = f"{settings.image_prefix}-{built[0].name}".removeprefix(f"{writer.server}/")
         if _is_rejected(WRITING_TOKEN, registry.may(writer, image, "write")):
-            error = _rejection(writer, WRITING_TOKEN, f"push {image}")
+            error = _explain_rejection(writer, WRITING_TOKEN, f"push {image}")
             if not plan.replaces_lost_servers:
                 raise error
             pulumi.log.warn(str(error))  # Production may be down, and its images usually exist.
@@ -47,7 +47,7 @@ def _is_rejected(setting: str, is_allowed: bool | None) -> bool:
     return is_allowed is False
 
 
-def _rejection(credentials: registry.Credentials, setting: str, purpose: str) -> OpsError:
+def _explain_rejection(credentials: registry.Credentials, setting: str, purpose: str) -> OpsError:
     command = suggest.pulumi("config set --secret --path", setting)
     what = f"{credentials.server} rejects {setting}"
     return OpsError(what, f"set a token with which {credentials.username} may {purpose}: {command}")

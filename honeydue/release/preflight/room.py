@@ -63,31 +63,31 @@ def require_room(cluster: Cluster, diff: Diff) -> None:
     nodes = _nodes_to_measure(diff.settings.cluster, cluster.all(Node))
     if not nodes:
         return
-    others = list(filter(_stays, cluster.all(Pod, ALL_NAMESPACES)))
+    others = list(filter(_is_unrelated_pod, cluster.all(Pod, ALL_NAMESPACES)))
     has_reserved_nodes = any(map(_is_reserved, nodes.values()))
     for resource in _RESOURCES:
         groups = list(_wanted_groups(diff, resource).values())
         if has_reserved_nodes:  # A spread leaves those out, unless the pods tolerate their taint.
             groups = [group._replace(is_spread=False) for group in groups]
         groups += _movable_groups(others, resource)
-        room = {name: _room_on(node, others, resource) for name, node in nodes.items()}
+        room = {name: _measure_room(node, others, resource) for name, node in nodes.items()}
         if shortage := find_shortage(groups, list(room.values())):
-            raise _refusal(resource, shortage, groups, room)
+            raise _explain_shortage(resource, shortage, groups, room)
 
 
 # What the pods need
 
 
 def _wanted_groups(diff: Diff, resource: str) -> dict[str, PodGroup]:
-    return _groups(diff, diff.settings.services, diff.release.redis, resource)
+    return _group_pods(diff, diff.settings.services, diff.release.redis, resource)
 
 
 def _deployed_groups(diff: Diff, resource: str) -> dict[str, PodGroup]:
     redis = filled(diff.history.deployed_release).redis
-    return _groups(diff, diff.deployed_services, redis, resource)
+    return _group_pods(diff, diff.deployed_services, redis, resource)
 
 
-def _groups(
+def _group_pods(
     diff: Diff, services: Services, redis: RedisSettings | None, resource: str
 ) -> dict[str, PodGroup]:
     """Return the pods that run all the time, by workload. Jobs need their room only briefly."""
@@ -121,7 +121,7 @@ def _in_camel_case(fields: Manifest) -> Manifest:
     return renamed
 
 
-def _stays(pod: Pod) -> bool:
+def _is_unrelated_pod(pod: Pod) -> bool:
     """Return True for a running pod that is neither a job nor a part of a release."""
     labels = metadata(pod).labels or {}
     if in_app_namespace(pod) and all(labels.get(key) == OURS[key] for key in OURS):
@@ -167,7 +167,7 @@ def _is_reserved(node: Node) -> bool:
     return any(not taint.key.startswith("node.kubernetes.io/") for taint in taints)
 
 
-def _room_on(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
+def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
     fixed = [filled(pod.spec) for pod in others if node_of(pod) == name_of(node) and _is_fixed(pod)]
     return max(free_on(node, fixed, resource), Decimal(0))
 
@@ -175,7 +175,7 @@ def _room_on(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
 # The refusal
 
 
-def _refusal(
+def _explain_shortage(
     resource: str, shortage: Shortage, groups: Sequence[PodGroup], room: Mapping[str, Decimal]
 ) -> OpsError:
     def amount(quantity: Decimal) -> str:

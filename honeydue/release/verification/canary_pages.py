@@ -33,7 +33,7 @@ class Visit(NamedTuple):
 
 def visit_all(cluster: Kubernetes, pod: Pod, checks: Sequence[UrlCheck]) -> list[Visit]:
     """Request each URL from this pod, and the files of those that are pages."""
-    return list(map_concurrently(lambda check: _visit(cluster, pod, check), checks))
+    return list(map_concurrently(lambda check: _visit_url(cluster, pod, check), checks))
 
 
 def was_whole(cluster: Kubernetes, old_pods: Sequence[Pod], check: UrlCheck) -> bool:
@@ -41,13 +41,13 @@ def was_whole(cluster: Kubernetes, old_pods: Sequence[Pod], check: UrlCheck) -> 
     for pod in old_pods:
         if not is_true(pod, "Ready"):
             continue
-        visit = _visit(cluster, pod, check)
+        visit = _visit_url(cluster, pod, check)
         if visit.was_reached:
             return visit.page is not None and not visit.page.missing
     return False
 
 
-def _visit(cluster: Kubernetes, pod: Pod, check: UrlCheck) -> Visit:
+def _visit_url(cluster: Kubernetes, pod: Pod, check: UrlCheck) -> Visit:
     check = replace(check, header="")
     transport = _PodTransport(cluster, pod, check)
     try:

@@ -41,12 +41,12 @@ def folders_outside_assets(declared: Services, urls: Iterable[str]) -> dict[str,
             for route in declared[name].routes
             if route.host == url.host and services.is_under(url.path, route.path)
         ]
-        if folder := _folder_if_hashed(url.path.removeprefix(max(prefixes, key=len))):
+        if folder := _find_hashed_folder(url.path.removeprefix(max(prefixes, key=len))):
             folders.setdefault(name, set()).add(folder)
     return {name: tuple(sorted(found)) for name, found in folders.items()}
 
 
-def _folder_if_hashed(path: str) -> str:
+def _find_hashed_folder(path: str) -> str:
     """Return the folder above the hash in a file's path, or "" if the path has no hash."""
     base_path, is_next_js, _ = path.partition(f"{NEXT_STATIC}/")
     if is_next_js:

@@ -52,15 +52,15 @@ def requested(pod: Manifest, resource: str) -> Decimal:
     """
     sidecars = while_starting = Decimal(0)
     for container in pod.get("initContainers", ()):
-        request = _requested_by(container, resource)
+        request = _read_request(container, resource)
         while_starting = max(while_starting, sidecars + request)
         if container.get("restartPolicy") == "Always":
             sidecars += request
-    running = sum(_requested_by(container, resource) for container in pod.get("containers", ()))
+    running = sum(_read_request(container, resource) for container in pod.get("containers", ()))
     return max(while_starting, sidecars + running)
 
 
-def _requested_by(container: Manifest, resource: str) -> Decimal:
+def _read_request(container: Manifest, resource: str) -> Decimal:
     resources = container.get("resources", {})
     amounts = resources.get("limits", {}) | resources.get("requests", {})  # Kubernetes's default
     return filled(parse_quantity(str(amounts.get(resource, 0))))
@@ -114,7 +114,9 @@ def find_shortage(groups: Sequence[PodGroup], room: Sequence[Decimal]) -> Shorta
                 seen.add(step)
                 untried.append(step)
         if not arrangements:
-            dead_ends.append((position, max(slot.free for slot in _candidates(slots))))
+            dead_ends.append(
+                (position, max(slot.free for slot in _select_slots_with_fewest_siblings(slots)))
+            )
         if dead_ends and len(seen) > _MAX_ARRANGEMENTS:
             break
 
@@ -124,7 +126,7 @@ def find_shortage(groups: Sequence[PodGroup], room: Sequence[Decimal]) -> Shorta
     return Shortage(*pods[position], left)
 
 
-def _candidates(slots: Sequence[_Slot]) -> list[_Slot]:
+def _select_slots_with_fewest_siblings(slots: Sequence[_Slot]) -> list[_Slot]:
     fewest = min(slot.siblings for slot in slots)
     return [slot for slot in slots if slot.siblings == fewest]
 
@@ -132,7 +134,7 @@ def _candidates(slots: Sequence[_Slot]) -> list[_Slot]:
 def _with_another_pod(slots: Sequence[_Slot], group: PodGroup) -> list[tuple[_Slot, ...]]:
     """Return each way to add a pod. The slots are sorted, so that equivalent ways are equal."""
     arrangements = []
-    for slot in _candidates(slots):
+    for slot in _select_slots_with_fewest_siblings(slots):
         if slot.free >= group.request:
             others = list(slots)
             others.remove(slot)
