@@ -38,15 +38,19 @@ class Branch:
     """The edits of its last commit, if that is an ordinary one."""
     values: dict[str, str] = field(default_factory=dict)
     commit: str = ""
+    parent: Branch | None = None
+    """What it was before that ordinary commit. An amend starts again from there."""
 
-    def loses_a_change_of(self, running: Branch) -> bool:
-        """Return True if a slot would lose its value, except to an edit made in knowledge of it."""
+    def judge(self, running: Branch) -> str:
+        """Return what becomes of the running edits: "kept", "lost", or knowingly "edited" again."""
+        truth = "kept"
         for slot, number in running.newest.items():
             if running.values[slot] == self.values[slot]:
                 continue
             if number not in self.known or self.newest.get(slot, 0) < number:
-                return True
-        return False
+                return "lost"
+            truth = "edited"
+        return truth
 
 
 class Developer:
@@ -114,7 +118,7 @@ class Developer:
             self.edit(own, amend=habit == "amend" and bool(own.tip))
         elif habit == "revert":
             if own.tip and self.try_git("revert", "--no-edit", "HEAD"):
-                own.tip = self.record_edits(own)
+                self.record_edits(own)
         else:
             self.releases.append((deepcopy(self.branches[other]), name))
             self.copy(habit, name, other)
@@ -127,11 +131,17 @@ class Developer:
             values[slot] = self.random.choice(choices)
         self.write(values)
         self.app.commit(f"Edit {next(self.numbers)}", *(["--amend"] if amend else []))
-        edits = self.record_edits(own)
-        own.tip = own.tip | edits if amend else edits
+        if amend and own.parent:
+            own.known, own.newest, own.values = (
+                own.parent.known,
+                own.parent.newest,
+                own.parent.values,
+            )
+        self.record_edits(own)
 
-    def record_edits(self, own: Branch) -> dict[str, int]:
+    def record_edits(self, own: Branch) -> None:
         """Number what has changed. The same edit on two branches has one number."""
+        own.parent = Branch(set(own.known), dict(own.newest), values=own.values)
         values, edits = self.read(), {}
         for slot, value in values.items():
             if value != own.values[slot]:
@@ -139,8 +149,7 @@ class Developer:
                 edits[slot] = self.edits.setdefault(edit, next(self.numbers))
         own.known |= set(edits.values())
         own.newest |= edits
-        own.values = values
-        return edits
+        own.tip, own.values = edits, values
 
     def copy(self, habit: str, name: str, other: str) -> None:
         """Bring in the other branch, or its last commit. A conflict makes the developer give up."""
@@ -187,11 +196,11 @@ def test_no_loss_is_missed_and_most_kept_changes_pass(tmp_path: Path) -> None:
         for running, target in developer.list_deploys():
             missing = find_missing(developer.app.folder, running.commit, target.commit)
             verdict = "lost" if missing.lost else "doubt" if missing.doubtful else "kept"
-            truth = "lost" if target.loses_a_change_of(running) else "kept"
+            truth = target.judge(running)
             seeds[truth, verdict].append(f"{seed}: {running.commit}...{target.commit}")
 
     print("By truth and verdict:", {outcome: len(cases) for outcome, cases in seeds.items()})
     assert not seeds["lost", "kept"], "a loss is missed"
     assert not seeds["kept", "lost"], "a loss is claimed where there is none"
-    assert len(seeds["kept", "kept"]) > 2 * len(seeds["kept", "doubt"])
+    assert len(seeds["kept", "kept"]) > 10 * len(seeds["kept", "doubt"])
     assert seeds["lost", "lost"]
