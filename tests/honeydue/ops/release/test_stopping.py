@@ -296,7 +296,7 @@ def test_the_summary_says_that_a_public_singleton_will_be_down(
 
 
 @pytest.mark.parametrize("today", [{"URL": "https://new.example"}, None])
-def test_code_only_keeps_todays_build_arguments(
+def test_code_only_keeps_todays_build_arguments_for_the_next_build(
     prod: FakeProduction, program: FakeProgram, today: Any
 ) -> None:
     program.up({f"{API}.build.args": {"URL": "https://old.example", "OLD": "yes"}})
@@ -304,4 +304,27 @@ def test_code_only_keeps_todays_build_arguments(
     assert prod.ops("rollback --code-only --yes") == 0
     assert prod.setting(f"honeydue:{API}.build.args") == today
     assert program.history.revisions[-1].images == program.history.revision(2).images
+    assert "The next deploy will build" in prod.output
+    assert not program.history.replaced.get(4), "another clone's file does not look stale"
+
+    assert prod.ops("deploy --settings-only --yes") == 0
+
+    assert program.running() == program.history.revision(2).commit
+    assert program.history.revisions[-1].images != program.history.revision(2).images
     assert program.is_in_sync()
+
+
+def test_an_argument_that_is_added_after_a_code_only_rollback_is_built(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    """A NEXT_PUBLIC_ variable needs its argument, but that must not block the rollback."""
+    setting = {"NEXT_PUBLIC_KEY": "abc"}
+    edits = {f"{API}.build.args": setting, f"{API}.environment": setting}
+    program.up({**edits, "release": "bbbbbbb"})
+    assert prod.ops("rollback --code-only --yes") == 0
+    program.edit(dict.fromkeys(edits))
+    assert not program.plan_of_the_file().diff.changes_images
+
+    program.edit(edits)
+
+    assert program.plan_of_the_file().diff.changes_images
