@@ -86,9 +86,9 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     suggestions = re.findall("ops rollback .*", prod.output)
     assert suggestions == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
     assert re.search("(?s)PASSWORD will return.*database will change", prod.output)
-    prod.refuses("rollback --code-only --yes", "already running")
+    prod.refuses("rollback 2 --code-only --yes", "already running")
 
-    assert prod.ops("rollback 1 --code-only --yes") == 0
+    assert prod.ops("rollback --code-only --yes") == 0
 
     assert (program.running(), program.running("environment.POSTGRES_DB")) == (
         "aaaaaaa",

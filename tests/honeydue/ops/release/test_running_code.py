@@ -12,6 +12,7 @@ from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.production.application.annotations import CHANGED_BY
+from honeydue.release.planning.dangers import choices
 from honeydue.release.report.announcement import preview_summary
 from honeydue.release.report.summary import render
 from tests.support.commits import Repository
@@ -216,3 +217,142 @@ def test_a_doubt_claims_no_loss(
     text = render(preview_summary(program.plan_of_the_file(), prod.folder))
     assert f"may remove {hotfix} Fix tasks" in text
     assert "removes" not in text
+
+
+def deploy_a_hotfix(prod: FakeProduction, app: Repository) -> str:
+    """Deploy a branch, and add another commit to main, which is then checked out."""
+    app.git("switch", "--create", "hotfix")
+    hotfix = app.commit("Fix tasks", tasks="2")
+    assert prod.ops("deploy --yes") == 0
+    app.git("switch", "main")
+    app.commit("Add notes", notes="1")
+    return hotfix
+
+
+@pytest.mark.parametrize("place", ["ahead", "at the same commit", "main is in a worktree"])
+def test_the_advised_merge_changes_only_the_deployed_branch(
+    prod: FakeProduction, app: Repository, tmp_path: Path, place: str
+) -> None:
+    deploy_a_hotfix(prod, app)
+    app.git("switch", "--create", "feature")
+    if place == "ahead":
+        app.commit("Half of billing", billing="1")
+    if place == "main is in a worktree":
+        app.git("worktree", "add", str(tmp_path / "the tree"), "main")
+    feature = app.head
+    prod.refuses("deploy main --yes", "merge them into main")
+
+    paste(prod)
+
+    assert app.git("rev-parse", "--short=7", "feature") == feature
+    assert prod.ops("deploy main --yes") == 0
+
+
+def test_a_commit_without_a_branch_is_merged_on_a_new_one(
+    prod: FakeProduction, app: Repository
+) -> None:
+    deploy_a_hotfix(prod, app)
+    main = app.commit("Half of billing", billing="1")
+    prod.refuses("deploy main~ --yes", "on a new branch")
+
+    paste(prod)
+
+    assert app.git("rev-parse", "--short=7", "main") == main
+    assert not (app.folder / "billing").exists()
+    assert prod.ops("deploy --yes") == 0
+
+
+@pytest.mark.parametrize(("tag", "wanted"), [("v1", "v1"), ("3", "2")])
+def test_deploying_an_earlier_releases_tag_offers_a_rollback_that_works(
+    prod: FakeProduction, program: FakeProgram, app: Repository, tag: str, wanted: str
+) -> None:
+    first = app.head
+    app.git("tag", "--annotate", "--message", "First", tag)
+    app.git("branch", "forgotten")
+    program.up({"release": app.commit("Two", tasks="2")})
+
+    prod.refuses(f"deploy {tag} --yes", f": ops rollback {wanted}\n")
+
+    assert "merge" not in prod.output
+    assert prod.ops(f"rollback {wanted} --yes") == 0
+    assert program.running() == first
+
+
+def test_a_tag_needs_no_valid_stack_file_but_must_be_a_release(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    first = app.head
+    app.git("tag", "v1")
+    app.git("tag", "skipped", app.commit("Two", tasks="2"))
+    program.up({"release": app.commit("Three", tasks="3")})
+    prod.refuses("rollback skipped --yes", "skipped is not one of the last")
+    prod.file.write_text("config: [")
+    assert prod.ops("rollback v1 --yes") == 0
+    assert program.running() == first
+
+
+def test_a_stale_stack_file_is_not_offered_a_rollback(
+    program: FakeProgram, app: Repository
+) -> None:
+    first = app.head
+    program.up({"release": app.commit("Fix tasks", tasks="2")})
+    program.edit({"release": first})
+    assert "rollback" not in choices(program.plan_of_the_file().dangers)
+
+
+def test_code_only_passes_over_changes_of_the_settings(
+    prod: FakeProduction, program: FakeProgram, app: Repository
+) -> None:
+    first, good = app.head, app.commit("Two", tasks="2")
+    program.up({"release": good})
+    program.up({"release": app.commit("A bug", tasks="3")})
+    program.up({"environment.DEBUG": "true"})
+    program.up({"services.cache": {"image": "example/cache@sha256:" + "a" * 64}})
+
+    for commit in (good, first):
+        assert prod.ops("rollback --code-only --yes") == 0, prod.output
+        assert (program.running(), program.running("environment.DEBUG")) == (commit, "true")
+
+
+@pytest.mark.parametrize("is_rebased", [False, True])
+def test_the_summary_marks_each_rolled_back_commit_that_returns(
+    prod: FakeProduction, program: FakeProgram, app: Repository, is_rebased: bool
+) -> None:
+    app.git("switch", "--create", "billing")
+    app.commit("Charge twice", billing="2")
+    program.up({"release": app.commit("Send receipts", receipts="1")})
+    assert prod.ops("rollback --yes") == 0
+    if is_rebased:
+        app.git("switch", "main")
+        app.commit("Add notes", notes="1")
+        app.git("rebase", "main", "billing")
+    for number in range(11):
+        program.edit({"release": app.commit(f"Step {number}", step=str(number))})
+
+    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
+
+    assert re.findall(r"\w{7} (.*) \(was rolled back\)", text) == ["Send receipts", "Charge twice"]
+
+
+@pytest.mark.parametrize("command", ["deploy --yes", "deploy HEAD --yes"])
+def test_a_deploy_from_another_worktree_asks_which_commit_is_meant(
+    prod: FakeProduction,
+    program: FakeProgram,
+    app: Repository,
+    monkeypatch: pytest.MonkeyPatch,
+    command: str,
+) -> None:
+    tree = app.folder.with_name("fix")
+    app.git("worktree", "add", "-b", "hotfix", str(tree))
+    app.git("-C", str(tree), "commit", "--allow-empty", "--message", "Hotfix")
+    hotfix, unfinished = app.git("rev-parse", "--short=7", "hotfix"), app.commit("Half of billing")
+    (tree / "src").mkdir()
+    monkeypatch.chdir(tree / "src")
+
+    prod.refuses(command, f"to deploy {tree}: ops deploy {hotfix}\n")
+
+    assert f"ops deploy {unfinished}" in prod.output
+    assert prod.ops("deploy hotfix --yes") == 0
+    assert program.running() == hotfix
+    monkeypatch.chdir(app.folder)
+    assert prod.ops(command) == 0
