@@ -34,7 +34,10 @@ class CoreDns(pulumi.ComponentResource):
 
 
 def _one_per_node() -> core.PodAntiAffinityPatchArgsDict:
-    """Keep a removed node's pod pending, so that the node's replacement gets it."""
+    """Return the rule that allows one CoreDNS pod on each node.
+
+    It keeps a removed node's pod pending, so that the node's replacement gets it.
+    """
     term: core.PodAffinityTermPatchArgsDict = {
         "topology_key": "kubernetes.io/hostname",
         "label_selector": {"match_labels": {"k8s-app": "kube-dns"}},
