@@ -46,7 +46,10 @@ ENTRIES: Final = {
     DangerKind.SHARED_DATABASE: ["this deploy may migrate the database"],
     DangerKind.LOST_PROTECTION: ["… will lose …"],
     DangerKind.REMOVED_HOST: ["host … will be removed"],
-    DangerKind.REMOVED_SAFEGUARD: ["the … will be removed"],
+    DangerKind.REMOVED_SAFEGUARD: [
+        "the … will be removed",
+        "the database of … will no longer be backed up",
+    ],
     DangerKind.BACKUP_PASSWORD: ["the backups' password will change, but their bucket will not"],
     DangerKind.DELETED_RESOURCE: [
         "… will be deleted or replaced",
