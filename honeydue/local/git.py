@@ -1,6 +1,8 @@
 """Queries a git checkout."""
 
+import re
 import shlex
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -46,3 +48,23 @@ def fetch_command(folder: str) -> str:
     if run(*git, "config", "remote.origin.fetch").stdout.strip() not in ("", branches):
         return shlex.join([*git, "fetch", "origin", branches])
     return shlex.join([*git, "fetch"])
+
+
+def read_subjects(folder: Path, commits: Collection[str]) -> dict[str, str]:
+    """Return the subject of each of these abbreviated commits that the checkout has.
+
+    This never fails, because a rollback needs neither a checkout nor git.
+    """
+    hashes = [commit for commit in commits if re.fullmatch("[0-9a-f]{7,64}", commit)]
+    if not hashes:
+        return {}
+    options = ("--no-walk", "--ignore-missing", "--no-show-signature", "--format=%H %s")
+    try:
+        log = run("git", "-C", str(folder), "log", *options, *hashes, "--").stdout
+    except (OpsError, OSError):
+        return {}
+    subjects = {}
+    for line in log.split("\n"):
+        full_hash, _, subject = line.partition(" ")
+        subjects |= {commit: subject for commit in hashes if full_hash.startswith(commit)}
+    return subjects

@@ -7,7 +7,7 @@ from typing import Final
 _MARGIN: Final = re.compile(
     r"""
       \ * \S+ \ {2,}                # a label or a time, as in "  backup     will be taken first"
-    | \ \ may\ remove\              # the one label that fills its column
+    | \ + (may\ remove|detail) \    # the labels that fill their column
     | \ * (DANGER|warning|error|cause):\ +
     | \ *
     """,
@@ -16,7 +16,7 @@ _MARGIN: Final = re.compile(
 """The start of a line, under whose end its further rows are indented."""
 _VERBATIM: Final = re.compile(
     r"""
-      ^\ * \|\                                        # a quoted line of a log
+      (^|\ \ ) \|\                                    # a quoted line of a log
     | \b (ops|pulumi|kubectl|git|make|uv|lsof) \ \S   # a command, as in "to undo it: ops rollback"
     """,
     re.VERBOSE,

@@ -165,10 +165,10 @@ def test_backups_name_their_database_in_utc(prod: FakeProduction) -> None:
     Jobs(prod)
     FakeProgram(prod).up({})
     assert prod.ops("database") == 0
-    assert re.search(
-        "new +2026-12-02 03:00 .* 12 GB +manual +db.vendor.net:5432/other", prod.output
-    )
-    assert re.search("old +2026-12-01 03:00 .* unknown +unknown", prod.output)
+    assert re.search("new +2026-12-02 03:00 .* 12 GB +manual\n", prod.output)
+    assert "db.vendor.net:5432/other\nold" in prod.output
+    assert re.search(r"(?s)old +2026-12-01 03:00 [^\n]* unknown\n.*unknown\s+database", prod.output)
+    assert max(map(len, prod.output.splitlines())) <= 80
 
 
 def test_a_backup_of_another_database_names_no_revision(prod: FakeProduction) -> None:

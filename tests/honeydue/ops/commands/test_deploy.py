@@ -549,7 +549,7 @@ def test_a_preview_suggests_the_checked_out_commit_unless_it_was_rejected(
 
     program.up({"release": commit(prod, "running"), "app.path": "."})
     head = commit(prod, "crashes")
-    assert f"honeydue:release {head}" in preview()
+    assert f"ops deploy {head}" in preview()
     program.ends[head] = "fails"
     assert prod.ops("deploy --yes") == 3
     assert head not in preview()

@@ -167,14 +167,10 @@ def test_the_summary_lists_ten_commits_as_plain_text(
 
     text = render(preview_summary(program.plan_of_the_file(), prod.folder))
 
-    assert re.search(f"adds +{added[-1]} Step 11\n", text)
-    assert re.search(f" {added[2]} Step 2\n +and 2 more\n", text)
+    assert re.search(f'{added[-1]} "Step 11"\nincludes +{added[-2]} Step 10\n', text)
+    assert re.search(f" {added[1]} Step 1\n +and 1 more\n", text)
     assert re.search(f"removes +{hotfix} Fix .*the <{{ %tasks", text)
     assert "\x1b" not in text
-
-    ahead = app.commit("Step 12")
-    text = render(preview_summary(program.plan_of_the_file(), prod.folder))
-    assert re.search(f"will not be deployed:\n +{ahead} Step 12\n", text)
 
 
 def test_service_refuses_the_main_repository_and_names_all_services_of_another(
@@ -190,7 +186,8 @@ def test_service_refuses_the_main_repository_and_names_all_services_of_another(
     assert "ops deploy ccccccc\n" in prod.output
     program.edit({f"services.{name}.build.commit": "2222222" for name in ("web", "docs")})
     text = render(preview_summary(program.plan_of_the_file(), prod.folder))
-    assert re.search("code +(web, docs|docs, web) will run 2222222", text)
+    assert re.search("commit +(web, docs|docs, web): 1111111 → 2222222", text)
+    assert text.count("2222222") == 1
 
 
 def test_status_gives_each_services_commit_as_a_field(prod: FakeProduction) -> None:

@@ -62,7 +62,7 @@ def test_a_new_release_gets_the_summary_without_a_preview(laptop: Laptop) -> Non
     laptop.commit("Pulumi.staging.yaml", "config: {}")
     laptop.program.edit({"environment.EMAIL_PORT": "2525"})
     assert laptop.prod.ops("deploy ccccccc --yes --skip-preview") == 0
-    for line in ("commit +bbbbbbb → ccccccc", "will run ccccccc", "restart +api", "EMAIL_PORT"):
+    for line in ("commit +bbbbbbb → ccccccc", "restart +api", "EMAIL_PORT"):
         assert re.search(line, laptop.prod.output)
     assert laptop.prod.ops("deploy badbad0 --yes --skip-preview") == 3
     assert laptop.prod.ops("deploy ddddddd --yes --skip-preview") == 0
