@@ -11,7 +11,7 @@ from honeydue import suggest
 
 OPEN: Final = "it responds without the password that its service requires"
 LOGIN_HEADER: Final = "honeydue:smokeTestHeader"
-OWN_REQUEST: Final = "application/json; honeydue-check="
+CHECK_CONTENT_TYPE: Final = "application/json; honeydue-check="
 """The Content-Type that marks our own requests, because Traefik already logs that header.
 
 A stranger who copies it hides only their own requests.
@@ -89,7 +89,7 @@ class Verdict(NamedTuple):
 
 def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
     """Return the headers of a check. `login` is `Name: value`, and `mark` appears in the log."""
-    headers = {"Content-Type": OWN_REQUEST + mark, "Cache-Control": "no-cache"}
+    headers = {"Content-Type": CHECK_CONTENT_TYPE + mark, "Cache-Control": "no-cache"}
     if login:
         name, _, value = login.partition(":")
         headers[name] = value.strip()
@@ -101,7 +101,7 @@ def uncached(url: str) -> str:
     return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
 
 
-def on_the_other_host(check: UrlCheck, response: UrlResponse) -> UrlCheck | None:
+def redirect_check_to_mirror(check: UrlCheck, response: UrlResponse) -> UrlCheck | None:
     """Return the check that decides instead, after a redirect to the same path on a mirror.
 
     It has our own URL, and not the redirect's, so a login never leaves the service's hosts.

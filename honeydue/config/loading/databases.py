@@ -158,7 +158,7 @@ def _refer_to_secret(
 # Who uses which database
 
 
-def others_of(services: Collection[Service], settings: Settings) -> list[str]:
+def list_other_databases(services: Collection[Service], settings: Settings) -> list[str]:
     """Return the secrets and settings that give these services another database."""
     in_secrets = other_databases.in_secrets(settings)
     names = in_secrets.keys() & chain.from_iterable(map(settings.secrets_of, services))

@@ -17,7 +17,7 @@ def _count_pem_blocks(text: str, label: str) -> int:
     return [line.rstrip() for line in text.split("\n")].count(f"-----BEGIN {label}-----")
 
 
-def private_key(text: str) -> str:
+def check_private_key(text: str) -> str:
     with suppress(*_UNREADABLE):
         if _count_pem_blocks(text, "PRIVATE KEY") and load_pem_private_key(
             text.encode(), password=None
@@ -26,7 +26,7 @@ def private_key(text: str) -> str:
     raise ValueError("must be the content of the whole key file, from BEGIN to END")
 
 
-def ca_certificates(text: str) -> str:
+def check_ca_certificates(text: str) -> str:
     found, has_a_ca = [], False
     with suppress(*_UNREADABLE):
         found = x509.load_pem_x509_certificates(text.encode())
@@ -46,7 +46,7 @@ def _is_a_ca(certificate: x509.Certificate) -> bool:
         return certificate.issuer == certificate.subject
 
 
-def ssh_public_key(text: str) -> str:
+def check_ssh_public_key(text: str) -> str:
     """Return the key without a BOM and a line ending."""
     line = validators.ssh_key_line(text)
     with suppress(*_UNREADABLE):

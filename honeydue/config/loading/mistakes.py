@@ -2,7 +2,7 @@
 
 They find settings that could be applied, but would not do what the operator expects. A rule may be
 newer than the value that breaks it, so it must block no rollback, rebuild or hotfix. `parse` sees
-to that for every `Error` that `in_values` or `in_settings` yields:
+to that for every `Error` that `find_in_values` or `find_in_settings` yields:
 
 - A stored release is not checked.
 - A mistake is only a warning in the summary if a config in use (`History.in_use`) gets the same
@@ -43,14 +43,14 @@ _B2: Final = {
 }
 """honeyDue needs all of these or none."""
 _KEYS: Final[dict[Place, validators.Check]] = {
-    ("secrets", "APNS_AUTH_KEY"): keys.private_key,
-    ("database", "ca"): keys.ca_certificates,
-    ("operator", "sshPublicKey"): keys.ssh_public_key,
+    ("secrets", "APNS_AUTH_KEY"): keys.check_private_key,
+    ("database", "ca"): keys.check_ca_certificates,
+    ("operator", "sshPublicKey"): keys.check_ssh_public_key,
 }
 _TOKEN: Final = "/run/secrets/kubernetes.io/serviceaccount"
 
 
-def in_values(given: Config, spelled: Config) -> Iterator[Error]:
+def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
     yield from spelling.errors(given, spelled)
     yield from limits.errors(given)
@@ -96,7 +96,7 @@ def _check_keys_of_move(given: Config) -> Iterator[Error]:
             yield Error(("move", name), UNKNOWN)
 
 
-def in_settings(settings: Settings) -> Iterator[Error]:
+def find_in_settings(settings: Settings) -> Iterator[Error]:
     """Check how the settings fit together, once each is valid by itself."""
     yield from _check_variables(settings)
     yield from _check_public_variables(settings)

@@ -20,7 +20,7 @@ def encrypted_settings(written: Config) -> frozenset[Names]:
     )
 
 
-def secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -> Secrecy:
+def classify_secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -> Secrecy:
     """Return "plain" only if the schema knows every part of these values, and none is secret."""
     setting = tuple(short_name(path).split("."))
     if any(names[: len(setting)] == setting[: len(names)] for names in encrypted):

@@ -54,7 +54,7 @@ def expand(text: GivenText, settings: Settings) -> str:
     values = {"PORT": str(service.port)} if service.port else {}
     inherited = settings.values_of(service.model_copy(update={"environment": {}}))
     values = inherited | values
-    for name in variables.in_order(service.environment):
+    for name in variables.sort_by_references(service.environment):
         if text.kind == "variable" and (name, service.environment[name]) == (text.name, text.value):
             break  # Its own name still means the inherited value.
         values[name] = variables.expand(service.environment[name], values)

@@ -26,7 +26,7 @@ from honeydue.release.history.history import History
 from honeydue.release.history.release import Release
 from honeydue.release.history.revision import Revision
 from honeydue.release.planning.targets import should_run
-from honeydue.release.report.next_steps import returning
+from honeydue.release.report.next_steps import find_recovery_command
 from honeydue.release.workloads import rollout
 
 
@@ -212,7 +212,7 @@ def _template_of(
         if release.pods.get(service) == target.pods[service]:
             return _with_the_image_of(target, service, template)
     what = f"{service} has no serving pod, and no longer has the settings of {wanted}"
-    command = returning(history)
+    command = find_recovery_command(history)
     raise OpsError(what, f"first return to it: {command}" if command else suggest.ops("status"))
 
 

@@ -6,7 +6,7 @@ from datetime import datetime
 from honeydue import suggest
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
-from honeydue.config.loading.secrecy import encrypted_settings, secrecy
+from honeydue.config.loading.secrecy import classify_secrecy, encrypted_settings
 from honeydue.errors import OpsError
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.local.durations import ago
@@ -86,7 +86,7 @@ def stack_file(readings: Readings) -> Iterator[Line]:
     paths, encrypted = [], encrypted_settings(stack.settings.written())
     for path, new in change.items():
         name = changes.short_name(path)
-        is_shown = changes.is_commit(path) and secrecy(path, [new], encrypted) == "plain"
+        is_shown = changes.is_commit(path) and classify_secrecy(path, [new], encrypted) == "plain"
         paths.append(f"{name} to {new}" if is_shown else name)
     cause = f"the next deploy will change {', '.join(paths[:5])}"
     if len(paths) > 5:

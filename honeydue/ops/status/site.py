@@ -47,14 +47,16 @@ def requests_of_users(readings: Readings) -> Iterator[Line]:
         cause = "Traefik's access log could not be read on one or more nodes"
         yield Finding("requests", "not checked", cause, unknown=True)
     at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
-    for name, served in traffic.by_service(logged, readings.services).items():
+    for name, served in traffic.group_by_service(logged, readings.services).items():
         counts = Counter[str](request.outcome for request in served)
         failed, slow, refused = (
             f"{counts[outcome]:,}" for outcome in ("failed", "slow", "refused")
         )
         total = f"{len(served):,}{at_least}"
         limited = f"{sum(request.is_rate_limited for request in served):,}"
-        yield Traffic(name, total, failed, slow, refused, limited, traffic.percentile(served, 0.95))
+        yield Traffic(
+            name, total, failed, slow, refused, limited, traffic.format_percentile(served, 0.95)
+        )
         yield from _failing_service(readings, name, served)
 
 

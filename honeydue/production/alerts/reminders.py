@@ -24,7 +24,7 @@ ANNOTATION: Final = "honeydue.com/reminders"
 CLEAN_UP_AFTER: Final = timedelta(weeks=2)
 
 
-def of_the_zone(
+def find_reminders(
     config: Config, shell: suggest.Shell, stack: str, read: Callable[[], Sequence[Record]]
 ) -> list[Reminder]:
     """Return the reminders. It calls `read` only if there can be any, which raises OpsError."""
@@ -59,12 +59,14 @@ def of_the_zone(
     return [Reminder(str(date.min), "the zone", "not encrypted", cause, fix)]
 
 
-def for_the_heartbeat(settings: Settings, previous: State, *, is_offline: bool) -> list[Reminder]:
+def find_heartbeat_reminders(
+    settings: Settings, previous: State, *, is_offline: bool
+) -> list[Reminder]:
     """Return the reminders, or else the deployed ones. The pod itself cannot read the zone."""
     if settings.alerts and not is_offline:
         with suppress(OpsError):
             shell, stack = suggest.Shell(settings.stack), settings.stack
-            return of_the_zone(
+            return find_reminders(
                 settings.config, shell, stack, lambda: zone_of(settings, optional=True).records()
             )
     for deployment in previous.of_type(Type.DEPLOYMENT):

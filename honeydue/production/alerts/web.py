@@ -43,7 +43,7 @@ def check_url(check: urls.UrlCheck) -> Finding | None:
     if check.logs_in:  # The pod's config has no secret.
         check = replace(check, header=os.environ.get("LOGIN_HEADER", ""))
     response = _request(check)
-    if mirror := urls.on_the_other_host(check, response):
+    if mirror := urls.redirect_check_to_mirror(check, response):
         response = _request(mirror)
     verdict = urls.judge(check, response)
     if verdict.error:

@@ -81,7 +81,7 @@ def describe_backup(plan: Plan, run: Revision) -> str:
     settings = _settings_of(plan, run)
     migrating = _find_migrating(plan, run, settings)
     separate = [service for service in migrating if not _is_the_application(service)]
-    if settings.database.backups and databases.others_of(separate, settings):
+    if settings.database.backups and databases.list_other_databases(separate, settings):
         return f"To find each database's backup from before it: {suggest.ops('database')}"
     return f"Backup {run.backup} preceded it" if run.backup else "No backup preceded it"
 
@@ -101,7 +101,9 @@ def kept_data(plan: Plan, target: Revision) -> Iterator[tuple[str, str]]:
     for run in plan.history.revisions:
         if run.number > first.number and run.has_started and not run.source:
             settings = _settings_of(plan, run)
-            names.update(databases.others_of(_find_migrating(plan, run, settings), settings))
+            names.update(
+                databases.list_other_databases(_find_migrating(plan, run, settings), settings)
+            )
     if names:
         listed = ", ".join(sorted(names))
         yield "data", f"other databases keep today's data, with any later migration: {listed}"

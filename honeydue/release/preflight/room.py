@@ -35,8 +35,8 @@ from honeydue.release.workloads.capacity import (
     PodGroup,
     Shortage,
     find_shortage,
-    free_on,
-    requested,
+    measure_free_room,
+    sum_requests,
 )
 from honeydue.release.workloads.scaling import OURS
 
@@ -108,7 +108,7 @@ def _group_pods(
 def _request_of(pod: Any, resource: str) -> Decimal:
     """Return what a pod spec with the field names of Pulumi's SDK requests."""
     try:
-        return requested(_in_camel_case(pod), resource)
+        return sum_requests(_in_camel_case(pod), resource)
     except (AttributeError, TypeError, ValueError):  # Kubernetes will report the invalid `patch`.
         return Decimal(0)
 
@@ -138,7 +138,7 @@ def _is_fixed(pod: Pod) -> bool:
 
 def _movable_groups(others: Sequence[Pod], resource: str) -> list[PodGroup]:
     return [
-        PodGroup(label(pod) or name_of(pod), 1, requested(filled(pod.spec).to_dict(), resource))
+        PodGroup(label(pod) or name_of(pod), 1, sum_requests(filled(pod.spec).to_dict(), resource))
         for pod in others
         if not _is_fixed(pod)
     ]
@@ -169,7 +169,7 @@ def _is_reserved(node: Node) -> bool:
 
 def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
     fixed = [filled(pod.spec) for pod in others if node_of(pod) == name_of(node) and _is_fixed(pod)]
-    return max(free_on(node, fixed, resource), Decimal(0))
+    return max(measure_free_room(node, fixed, resource), Decimal(0))
 
 
 # The refusal

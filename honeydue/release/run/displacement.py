@@ -21,7 +21,7 @@ from honeydue.clients.kubernetes.objects import (
     node_of,
     uid_of,
 )
-from honeydue.diagnostics.explanations import NODES_PAGE, short
+from honeydue.diagnostics.explanations import NODES_PAGE, shorten_message
 from honeydue.errors import ReleaseError
 from honeydue.local.waiting import Report
 from honeydue.release.planning.plan import Plan
@@ -51,7 +51,7 @@ class Displacement:
     def start(self) -> None:
         """Count the pods before any is replaced. A run that may end an outage is not judged."""
         plan = self._plan
-        if plan.is_urgent:
+        if not plan.checks_capacity:
             return
         self._earlier_pods = self._cluster.all(Pod)
         scheduled = _count_scheduled(self._earlier_pods)
@@ -134,5 +134,5 @@ def _explain(displaced: dict[str, str]) -> ReleaseError:
         service=next(iter(displaced)),
     )
     for name, message in displaced.items():
-        error.add_line(f"| {name}: {short(message)}")
+        error.add_line(f"| {name}: {shorten_message(message)}")
     return error

@@ -45,7 +45,7 @@ class _Slot(NamedTuple):
     """How many pods it has of the group that is being placed, if that group is spread."""
 
 
-def requested(pod: Manifest, resource: str) -> Decimal:
+def sum_requests(pod: Manifest, resource: str) -> Decimal:
     """Return how much of a resource, such as `memory`, the scheduler reserves for a pod spec.
 
     Init containers run one at a time before the others. A sidecar is one that keeps running.
@@ -66,10 +66,10 @@ def _read_request(container: Manifest, resource: str) -> Decimal:
     return filled(parse_quantity(str(amounts.get(resource, 0))))
 
 
-def free_on(node: Node, pods: Iterable[PodSpec], resource: str) -> Decimal:
+def measure_free_room(node: Node, pods: Iterable[PodSpec], resource: str) -> Decimal:
     """Return what a node would have left of one of its `allocatable` resources with these pods."""
     limit = filled(parse_quantity(filled(filled(node.status).allocatable)[resource]))
-    return limit - sum(requested(pod.to_dict(), resource) for pod in pods)
+    return limit - sum(sum_requests(pod.to_dict(), resource) for pod in pods)
 
 
 def has_room(cluster: Cluster, pod: PodSpec, replicas: int) -> bool:
@@ -82,7 +82,7 @@ def has_room(cluster: Cluster, pod: PodSpec, replicas: int) -> bool:
         pods = [filled(item.spec) for item in present if node_of(item) in (name_of(node), "")]
         pods += [pod] * (replicas if is_confined else math.ceil(replicas / len(nodes)))
         for resource in filled(node.status).allocatable or {}:
-            if free_on(node, pods, resource) < 0:
+            if measure_free_room(node, pods, resource) < 0:
                 return False
     return True
 

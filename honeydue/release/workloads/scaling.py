@@ -30,7 +30,7 @@ def workloads(cluster: Cluster, labels: LabelSelector | None = None) -> list[Wor
     return list(chain(*map_concurrently(partial(cluster.all, labels=labels), kinds)))
 
 
-def of_services(cluster: Cluster, labels: LabelSelector | None = None) -> list[Workload]:
+def list_service_workloads(cluster: Cluster, labels: LabelSelector | None = None) -> list[Workload]:
     """Return the services' workloads, including those that only a failed deploy has declared."""
     return list(filter(is_a_service, workloads(cluster, labels)))
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from hypothesis import example, given, strategies
 
-from honeydue.diagnostics.traffic import by_service
+from honeydue.diagnostics.traffic import group_by_service
 from honeydue.health import requests
 from honeydue.health.requests import Request
 from tests.support import sample, sampling
@@ -32,7 +32,7 @@ def test_a_scanner_does_not_hide_paths_that_are_slow_or_hang() -> None:
         log += logged(200, f"/{path}", 12) * 6 + logged(499, f"/{path}", 15) * 4
         log += logged(404, f"/{path}.php")
     log = [replace(own, host="api.myhoneydue.com", client=str(n)) for n, own in enumerate(log)]
-    seen = by_service(log, sample.settings().services)["api"]
+    seen = group_by_service(log, sample.settings().services)["api"]
     assert requests.describe(seen) == "33 requests: 12 failed, 18 slow, 3 refused"
     assert requests.users_get_errors(seen)
 

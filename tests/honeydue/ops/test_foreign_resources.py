@@ -86,5 +86,5 @@ def test_the_real_pulumi_keeps_one_that_is_no_longer_declared(production: Produc
     for program in (f"{PROGRAM}pulumi.ComponentResource('acme:index:Mail', 'mail')", PROGRAM):
         main.write_text(program)
         production.stack.engine.up(RunRequest(), message="", quiet=True)
-    assert len(production.stack.backend.state().foreign) == 1
+    assert len(production.stack.backend.state().operator_urns) == 1
     assert {step.op.value for step in production.stack.engine.preview(RunRequest())} == {"same"}

@@ -116,7 +116,7 @@ def test_the_encoding_of_a_passphrase_file_is_named(tmp_path: Path, encoding: st
         os.environ.pop(passphrase.VALUE, None)
         assert "UTF-8 without a BOM" in str(PassphraseError("prod"))
         with pytest.raises(OpsError, match="UTF-8 without a BOM"):
-            passphrase.for_a_new_stack()
+            passphrase.generate_unless_set()
 
 
 @pytest.mark.parametrize("content", [b"FROM scratch AS API\r\n", b"# Zo\xeb\nFROM scratch AS api"])

@@ -152,7 +152,7 @@ def test_a_weak_passphrase_is_refused_for_a_new_stack(
 ) -> None:
     monkeypatch.setenv(passphrase.VALUE, weak)
     with pytest.raises(OpsError, match="unset PULUMI_CONFIG_PASSPHRASE"):
-        passphrase.for_a_new_stack()
+        passphrase.generate_unless_set()
 
 
 def test_init_creates_no_stack_with_a_weak_passphrase(

@@ -30,7 +30,7 @@ def file(tmp_path: Path) -> Iterator[Path]:
 def test_a_generated_passphrase_is_strong_private_and_never_overwritten(
     file: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    passphrase.for_a_new_stack()
+    passphrase.generate_unless_set()
     generated = file.read_text().strip()
 
     assert passphrase.given() == generated
@@ -40,7 +40,7 @@ def test_a_generated_passphrase_is_strong_private_and_never_overwritten(
 
     del os.environ[passphrase.FILE]  # A second stack is created in a new shell.
     passphrase.find()
-    passphrase.for_a_new_stack()
+    passphrase.generate_unless_set()
     assert file.read_text().strip() == generated
 
 
@@ -48,18 +48,18 @@ def test_an_empty_variable_counts_as_unset_and_no_file_is_overwritten(file: Path
     file.parent.mkdir(parents=True)
     file.write_text("the passphrase of production")
     os.environ[passphrase.FILE] = ""
-    passphrase.for_a_new_stack()
+    passphrase.generate_unless_set()
     assert passphrase.given() == file.read_text() == "the passphrase of production"
 
     os.environ[passphrase.FILE] = "~/.config/honeydue/passphrase"  # Pulumi does not expand it.
     with pytest.raises(OpsError, match=f"export {passphrase.FILE}={file}"):
-        passphrase.for_a_new_stack()
+        passphrase.generate_unless_set()
     assert file.read_text() == "the passphrase of production"
 
 
 def test_the_operators_own_passphrase_is_not_stored(file: Path) -> None:
     os.environ[passphrase.VALUE] = "a passphrase that is long enough"
-    passphrase.for_a_new_stack()
+    passphrase.generate_unless_set()
     assert not file.exists()
 
 

@@ -12,7 +12,7 @@ from werkzeug.wrappers import Response
 
 from honeydue.clients.pulumi.state import State
 from honeydue.production.alerts.monitor import Monitor
-from honeydue.production.alerts.reminders import ANNOTATION, for_the_heartbeat
+from honeydue.production.alerts.reminders import ANNOTATION, find_heartbeat_reminders
 from rehearsal.cluster.certificates import self_signed
 from tests.honeydue.production.alerts.monitored import CONFIG, World
 from tests.support import sample
@@ -32,7 +32,7 @@ MOVE_OF_4_2 = {"honeydue:move": {"kubeconfig": "old.yaml"}, "honeydue:dns.ssl": 
 def for_the_pod(prod: FakeProduction, *state: Any, is_offline: bool = False) -> list[Any]:
     urls = {f"{kind}Url": secure(f"https://checks.test/{kind}") for kind in ("urgent", "warning")}
     prod.edit({"honeydue:alerts": urls})
-    found = for_the_heartbeat(
+    found = find_heartbeat_reminders(
         settings_of(read_config(prod.file)), State(list(state)), is_offline=is_offline
     )
     return list(json.loads(json.dumps(found)))

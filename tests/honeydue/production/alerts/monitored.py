@@ -64,7 +64,7 @@ class World:
         self.now = START
         self.log: list[tuple[datetime, int]] = []
         self.users_per_minute = 30
-        self.own_requests = 0
+        self.split_checks = 0
         self.urgent_alert, self.warning_alert = Alert(), Alert()
         self.heal()
 
@@ -89,7 +89,7 @@ class World:
         entry = {"ServiceAddr": "10.42.0.5:80", "Duration": 1, "RequestPath": "/reset/s3cret"}
         own = entry | {"StartUTC": self.now.isoformat(), "DownstreamStatus": 200}
         own["request_Content-Type"] = request_headers()["Content-Type"]
-        return f"{json.dumps(own)}\n" * self.own_requests + "\n".join(
+        return f"{json.dumps(own)}\n" * self.split_checks + "\n".join(
             json.dumps(
                 entry
                 | {"StartUTC": at.isoformat(), "DownstreamStatus": status}

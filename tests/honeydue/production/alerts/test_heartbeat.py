@@ -378,7 +378,7 @@ def test_a_dropped_ping_is_noticed_and_its_url_stays_secret(tmp_path: Path) -> N
 
 def test_our_own_requests_do_not_dilute_failures_and_a_rollback_clears_them_without_users() -> None:
     world = World()
-    world.own_requests, world.users_per_minute, world.status = 400, 3, 500
+    world.split_checks, world.users_per_minute, world.status = 400, 3, 500
     assert "users get errors" in world.after(5)[-1]
     world.users_per_minute = 0
     assert world.after(3)[-1] == ""

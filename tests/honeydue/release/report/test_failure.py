@@ -9,7 +9,7 @@ from select import select
 
 import pytest
 
-from honeydue.release.report.failure import after_an_interruption
+from honeydue.release.report.failure import describe_interruption
 from tests.support.releases import FIRST, after, edited, started
 
 PROGRAM = """
@@ -38,9 +38,9 @@ finally:  # Pulumi's own `finally` waits for the threads, and one of those may h
 def test_only_a_run_that_has_begun_to_change_services_warns() -> None:
     production = after({})
     plan = production.plan(edited(FIRST, {"release": "bbbbbbb"}))
-    assert not after_an_interruption(started(plan, {}).history)
-    assert not after_an_interruption(production.run(plan).history)
-    warning = after_an_interruption(production.run(plan, "is killed").history)
+    assert not describe_interruption(started(plan, {}).history)
+    assert not describe_interruption(production.run(plan).history)
+    warning = describe_interruption(production.run(plan, "is killed").history)
     assert warning.endswith("may be down or unverified. To return to revision 1: ops rollback 1")
 
 
@@ -62,7 +62,7 @@ def test_the_warning_survives_two_sigints_and_a_kill_and_an_exit(ending: str) ->
             else:
                 program.stdin.close()
             assert select([program.stderr], [], [], 60)[0], "it has printed nothing"
-            assert program.stderr.readline().strip() == after_an_interruption(history)
+            assert program.stderr.readline().strip() == describe_interruption(history)
         finally:
             program.kill()
         assert "unfinished" not in program.stderr.read()

@@ -33,7 +33,7 @@ def rolling_back(monkeypatch: pytest.MonkeyPatch, rate: int) -> FakeRollout:
         rollout.time.sleep(1)
     cluster.lock_seconds = LOCK_SECONDS
     cluster.api.apply("good")
-    rollout.start_all_pods(cluster, rollout.observed(cluster, "api", no_report))
+    rollout.start_all_pods(cluster, rollout.wait_until_observed(cluster, "api", no_report))
     return cluster
 
 
@@ -42,7 +42,7 @@ def follow(cluster: FakeRollout, early_stop: EarlyStop, seconds: int) -> list[tu
     states: list[tuple[int, int]] = []
     for _ in range(seconds):
         rollout.time.sleep(1)
-        early_stop.check(rollout.observed(cluster, "api", no_report))
+        early_stop.check(rollout.wait_until_observed(cluster, "api", no_report))
         ready = [behaviour for behaviour, _ in cluster.api.ready_pods()]
         state = ready.count("good"), ready.count("bad")
         if state not in states[-1:]:

@@ -5,7 +5,7 @@ from itertools import product
 from random import Random
 from typing import Any
 
-from honeydue.release.workloads.capacity import PodGroup, find_shortage, requested
+from honeydue.release.workloads.capacity import PodGroup, find_shortage, sum_requests
 
 
 def container(memory: str, **fields: str) -> dict[str, Any]:
@@ -15,10 +15,10 @@ def container(memory: str, **fields: str) -> dict[str, Any]:
 def test_a_pod_requests_the_most_that_its_containers_need_at_one_time() -> None:
     sidecar = container("10", restartPolicy="Always")
     pod = {"initContainers": [sidecar, container("50")], "containers": [container("30")]}
-    assert requested(pod, "memory") == 60
+    assert sum_requests(pod, "memory") == 60
     pod["containers"].append({"resources": {"limits": {"memory": "40"}}})
-    assert requested(pod, "memory") == 80
-    assert requested(pod, "cpu") == 0
+    assert sum_requests(pod, "memory") == 80
+    assert sum_requests(pod, "cpu") == 0
 
 
 def fits_somehow(groups: list[PodGroup], room: list[Decimal]) -> bool:

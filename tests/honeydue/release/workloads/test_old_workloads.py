@@ -116,7 +116,7 @@ def test_only_rolled_back_pods_start_together_and_never_displace_serving_pods(
 
     def sizes(**change: Any) -> dict[str | None, int | None]:
         cluster.patch(Deployment, name, spec=change)
-        live = rollout.observed(cluster, name, no_report)
+        live = rollout.wait_until_observed(cluster, name, no_report)
         if "paused" in change:
             rollout.start_all_pods(cluster, live)
         time.sleep(1.5)  # The controller could revert it, and timestamps have whole seconds.
