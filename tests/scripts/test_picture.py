@@ -62,8 +62,8 @@ def test_a_line_that_is_no_longer_printed_is_an_error() -> None:
         fill_page('<!-- screen: deploy to="dump" -->\n```console\n```\n', SCREENS)
 
 
-def test_the_pages_ask_only_for_recorded_screens() -> None:
+def test_the_pages_show_every_screen_and_ask_for_no_other() -> None:
     text = "\n".join(page.read_text() for page in PAGES)
     shown = [block["name"] for block in MARKED_BLOCK.finditer(text)]
     assert len(shown) == len(re.findall(r"(?m)^ *<!-- screen", text)), "a marker is malformed"
-    assert set(shown) <= set(NAMES)
+    assert set(shown) == set(NAMES)
