@@ -56,3 +56,15 @@ def test_init_encrypts_every_secret_and_a_second_run_changes_nothing(
     assert not prod.plaintext(urgent, warning)
     assert prod.setting("honeydue:operator") == CONFIG["honeydue:operator"]
     assert prod.changes_nothing("init") == 0
+
+
+def test_the_first_init_asks_for_the_registry_before_any_token(prod: FakeProduction) -> None:
+    """Otherwise a new user's tokens would be sent to the registry of the shipped stack file."""
+    prod.edit({"honeydue:hcloudToken": None, "honeydue:registry.token": None})
+
+    assert prod.ops("init", piped=["shop", "ghcr.io", "ghcr.io/acme", "anna"]) == 1
+
+    assert "must have the form REGISTRY/ACCOUNT" in prod.output
+    assert "the input ended at this prompt" in prod.output
+    assert prod.setting("docker:registryAuth") == [{"address": "ghcr.io", "username": "anna"}]
+    assert prod.setting("honeydue:registry") == {"namespace": "acme"}
