@@ -43,9 +43,11 @@ def p_value(new: Counts, old: Counts) -> float:
     all_ways = _log_choose(new.requests + old.requests, affected)
     return sum(
         math.exp(
-            _log_choose(new.requests, own) + _log_choose(old.requests, affected - own) - all_ways
+            _log_choose(new.requests, in_new)
+            + _log_choose(old.requests, affected - in_new)
+            - all_ways
         )
-        for own in range(new.affected, min(affected, new.requests) + 1)
+        for in_new in range(new.affected, min(affected, new.requests) + 1)
     )
 
 
@@ -53,9 +55,11 @@ def _at_most(count: int, total: int, share: float) -> float:
     """Return the probability of getting at most `count` of `total` requests (binomial test)."""
     return sum(
         math.exp(
-            _log_choose(total, own) + own * math.log(share) + (total - own) * math.log1p(-share)
+            _log_choose(total, received)
+            + received * math.log(share)
+            + (total - received) * math.log1p(-share)
         )
-        for own in range(count + 1)
+        for received in range(count + 1)
     )
 
 
@@ -172,10 +176,10 @@ def _compare(
     new, old = (
         [request for request in side if request.endpoint not in unrelated] for side in (new, old)
     )
-    own, other = Counts.of(new, outcome), Counts.of(old, outcome)
+    of_new, of_old = Counts.of(new, outcome), Counts.of(old, outcome)
     # A fix may turn failures into slow or refused requests, so these must be at the cost of `ok`.
     is_harmful = outcome == "failed" or Counts.of(new, "ok").rate < Counts.of(old, "ok").rate - 0.1
-    return p_value(own, other) if is_harmful and own.affected >= at_least else 1
+    return p_value(of_new, of_old) if is_harmful and of_new.affected >= at_least else 1
 
 
 def _unrelated(outcome: RequestOutcome, new: Sequence[Request], old: Sequence[Request]) -> set[str]:

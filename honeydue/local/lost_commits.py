@@ -190,7 +190,7 @@ class _Comparison:
         if whole:
             replaced.clear()
         additions = _list_additions(commit.patch) - replaced
-        return [_judge(found - replaced, additions) for found in differences]
+        return [_judge_change(found - replaced, additions) for found in differences]
 
     def _list_edits(self, commits: Iterable[Commit]) -> set[tuple[str, str]]:
         """Return each changed file with each line that is added to it or removed, as in a patch.
@@ -248,8 +248,11 @@ def _list_additions(patch: Patch) -> Counter[_Difference]:
     return additions
 
 
-def _judge(differences: Counter[_Difference], additions: Counter[_Difference]) -> _State:
-    """A change is undone if something that it removed is back, or all that it added is deleted."""
+def _judge_change(differences: Counter[_Difference], additions: Counter[_Difference]) -> _State:
+    """Return whether a commit's change is complete, edited or undone in another version.
+
+    A change is undone if something that it removed is back, or all that it added is deleted.
+    """
     kinds = {difference.kind for difference in differences}
     if kinds <= {_Kind.INSTEAD}:
         return _State.COMPLETE
@@ -263,7 +266,7 @@ def _judge(differences: Counter[_Difference], additions: Counter[_Difference]) -
     return _State.UNDONE if is_deleted else _State.EDITED
 
 
-def _compare(own: Patch, remaining: Patch) -> Counter[_Difference]:
+def _compare(original: Patch, remaining: Patch) -> Counter[_Difference]:
     """Return where a version differs from a commit's own change.
 
     `remaining` is the patch from that version to the commit. Both patches end in the commit's
@@ -272,7 +275,7 @@ def _compare(own: Patch, remaining: Patch) -> Counter[_Difference]:
     by_path = {change.new_path: change for change in remaining}
     vacated = {change.old_path for change in remaining if change.old_path != change.new_path}
     differences: Counter[_Difference] = Counter()
-    for change in own:
+    for change in original:
         if change.old_path not in ("", change.new_path) and change.old_path in vacated:
             differences[_Difference(_Kind.BACK, change.old_path)] += 1
         if change.new_path and change.new_path in by_path:
@@ -280,44 +283,44 @@ def _compare(own: Patch, remaining: Patch) -> Counter[_Difference]:
     return differences
 
 
-def _compare_file(own: FileChange, remaining: FileChange) -> Iterator[_Difference]:
-    path = own.new_path
-    is_new_name = own.old_path != path
+def _compare_file(original: FileChange, remaining: FileChange) -> Iterator[_Difference]:
+    path = original.new_path
+    is_new_name = original.old_path != path
     if not remaining.old_path or (is_new_name and remaining.old_path != path):
         yield _Difference(_Kind.ABSENT, path)
-    if remaining.old_path and own.sets_mode and remaining.sets_mode:
+    if remaining.old_path and original.sets_mode and remaining.sets_mode:
         yield _Difference(_Kind.BACK, path)
-    if remaining.old_path and own.old_blob and remaining.old_blob:
-        if own.is_opaque and own.old_blob == remaining.old_blob:
+    if remaining.old_path and original.old_blob and remaining.old_blob:
+        if original.is_opaque and original.old_blob == remaining.old_blob:
             yield _Difference(_Kind.BACK, path)
-        if own.is_opaque or remaining.is_binary:
+        if original.is_opaque or remaining.is_binary:
             yield _Difference(_Kind.OTHER, path, line=remaining.old_blob)
-    for hunk in own.hunks:
+    for hunk in original.hunks:
         for kind, lines in _compare_hunk(hunk, remaining.hunks):
             for line in lines.elements():
                 yield _Difference(kind, path, hunk.start, line)
 
 
-def _compare_hunk(own: Hunk, remaining: list[Hunk]) -> Iterator[tuple[_Kind, Counter[str]]]:
+def _compare_hunk(original: Hunk, remaining: list[Hunk]) -> Iterator[tuple[_Kind, Counter[str]]]:
     """Yield the lines in which a version differs from one hunk of a commit."""
     lacking: Counter[str] = Counter()
     surplus: Counter[str] = Counter()
-    for hunk in filter(own.touches, remaining):
+    for hunk in filter(original.touches, remaining):
         lacking += hunk.added
         surplus += hunk.removed
-    absent, neighbours = lacking & own.added, lacking - own.added
+    absent, neighbours = lacking & original.added, lacking - original.added
     yield _Kind.ABSENT, absent
-    yield _Kind.BACK, surplus & own.removed
+    yield _Kind.BACK, surplus & original.removed
 
-    if not own.added:
+    if not original.added:
         # Only the lines around a plain removal show its place. Other lines there may be the removed
         # ones, edited.
         yield _Kind.ABSENT, neighbours
-        yield _Kind.OTHER, surplus - own.removed
+        yield _Kind.OTHER, surplus - original.removed
         return
     # Lines beside a complete addition do no harm, as after a conflict that kept both sides.
     if absent:
-        yield _Kind.INSTEAD, surplus - own.removed
+        yield _Kind.INSTEAD, surplus - original.removed
     # If a neighbour has moved, git may have matched the added lines with others of the same text.
     moved = [line for line in neighbours if any(line in hunk.removed for hunk in remaining)]
     yield _Kind.OTHER, Counter(moved)

@@ -52,7 +52,7 @@ class WriteFile(BaseModel):
 
 
 class CloudConfig(BaseModel):
-    """The supported cloud-config keys: docs.cloud-init.io/en/latest/reference/modules.html"""
+    """The supported cloud-config keys (docs.cloud-init.io/en/latest/reference/modules.html)."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
@@ -67,7 +67,7 @@ class CloudConfig(BaseModel):
 
 
 class AgentConfig(BaseModel):
-    """The supported K3s options from docs.k3s.io/cli/agent"""
+    """The supported options of a K3s agent (docs.k3s.io/cli/agent)."""
 
     model_config = ConfigDict(
         extra="forbid", strict=True, alias_generator=lambda name: name.replace("_", "-")
@@ -90,7 +90,7 @@ class AgentConfig(BaseModel):
 
 
 class ServerConfig(AgentConfig):
-    """The supported K3s options from docs.k3s.io/cli/server"""
+    """The supported options of a K3s server (docs.k3s.io/cli/server)."""
 
     advertise_address: str
     tls_san: list[str]

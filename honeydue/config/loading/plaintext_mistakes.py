@@ -93,7 +93,8 @@ def _how_to_encrypt(text: GivenText, places: list[Place], settings: Settings) ->
         return f"{store} && {remove_command(stack, place)}{NEXT_LINE}Then {mount}"
     steps = [store, set_command(stack, place, shlex.quote(f"$({name})"))]
     if (listed := settings.services[str(place[1])].secrets) != ALL:
-        own = [other for other in places if other[:2] == place[:2] and other[-2] == "environment"]
-        index = len(listed) + own.index(place)
+        in_service = [other for other in places if other[:2] == place[:2]]
+        variables = [other for other in in_service if other[-2] == "environment"]
+        index = len(listed) + variables.index(place)
         steps.append(set_command(stack, (*place[:2], "secrets", index), name))
     return " && ".join(steps)

@@ -110,8 +110,8 @@ def _check_unresolved_references(
     """
     assert text.service
     workloads = [text.service]
-    own_job = text.service.pre_deploy
-    if text.place[2] == "entrypoint" and own_job and not own_job.entrypoint:
+    pre_deploy = text.service.pre_deploy
+    if text.place[2] == "entrypoint" and pre_deploy and not pre_deploy.entrypoint:
         workloads += filter(None, [text.service.pre_deploy_job])  # It inherits the entrypoint.
     for name in _list_intended_references(text.value, known):
         if not all(_is_given(name, text, workload, settings) for workload in workloads):

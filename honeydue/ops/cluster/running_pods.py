@@ -95,7 +95,7 @@ def choose(cluster: Cluster, history: History, declared: Manifest) -> Choice:
     if not wanted or service not in wanted.images:
         return Choice(templates[0], f"no deploy of {service} has succeeded")
     template = _template_of(wanted, history, service, templates, older)
-    if history.with_newest_in_cluster(max(own.revision for own in [*templates, *older])).is_stale:
+    if history.with_newest_in_cluster(max(item.revision for item in [*templates, *older])).is_stale:
         return Choice(template, f"no pod of {service} serves, and Pulumi's state is stale")
     return Choice(template)
 
@@ -127,17 +127,24 @@ def _serving(live: Deployment | None, replica_sets: Iterable[ReplicaSet]) -> lis
     ]
     if is_in_canary(live):
         on_trial = annotation(live, CHANGED_BY)
-        ready = [own for own in ready if annotation(own, CHANGED_BY) != on_trial]
+        ready = [item for item in ready if annotation(item, CHANGED_BY) != on_trial]
     return [Template.of(replica_set.to_dict()) for replica_set in ready]
 
 
 def _choose_among_serving(history: History, service: str, serving: Sequence[Template]) -> Choice:
-    """`serving` is sorted newest first. Prefer pods that no unfinished deploy has brought."""
-    verified = [own for own in serving if not _unfinished_deploy(history, service, own)]
+    """Choose the newest serving template, preferring one that no unfinished deploy has brought.
+
+    `serving` is sorted newest first.
+    """
+    verified = [
+        template for template in serving if not _unfinished_deploy(history, service, template)
+    ]
     chosen = (verified or serving)[0]
     # A restart also has two ReplicaSets, but they differ only in an annotation.
-    if others := [own for own in serving if own.spec != chosen.spec]:
-        names = list(dict.fromkeys(describe(history, service, own) for own in [chosen, *others]))
+    if others := [template for template in serving if template.spec != chosen.spec]:
+        names = list(
+            dict.fromkeys(describe(history, service, template) for template in [chosen, *others])
+        )
         difference = f": {' and '.join(names)}" if len(names) > 1 else " in their settings"
         return Choice(chosen, f"the serving pods of {service} differ{difference}")
     if failed := _rejection(history, service, chosen):

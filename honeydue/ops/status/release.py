@@ -48,7 +48,11 @@ def check(readings: Readings) -> Iterator[Line]:
 
 
 def _warn_of_an_older_version(deployed: Revision) -> Finding:
-    """A repair keeps the release that runs, so it cannot undo the other clone's rollback."""
+    """Return the warning that an older version of the program has applied this revision.
+
+    Its fix is a repair, which keeps the release that runs, so it cannot undo the other clone's
+    rollback.
+    """
     cause = (
         f"an older version of this program has applied {deployed}, for {deployed.user}. "
         "Newer safeguards may be off, such as the one that keeps Cloudflare from caching "
