@@ -13,6 +13,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from itertools import count, permutations
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -28,13 +29,19 @@ GUARD = "requireAuth(c)"
 HABITS = ["commit"] * 5 + ["amend", "revert", "squash", "squash", "rebase", "cherry-pick", "merge"]
 
 
+class Edit(NamedTuple):
+    number: int
+    effect: int
+    """Edits that replace the same value with the same other one share this, on any branch."""
+
+
 @dataclass
 class Branch:
-    known: set[int] = field(default_factory=set)
+    known: set[Edit] = field(default_factory=set)
     """The edits that it has received, in any form."""
-    newest: dict[str, int] = field(default_factory=dict)
+    newest: dict[str, Edit] = field(default_factory=dict)
     """The edit that has given each slot its value."""
-    tip: dict[str, int] = field(default_factory=dict)
+    tip: dict[str, Edit] = field(default_factory=dict)
     """The edits of its last commit, if that is an ordinary one."""
     values: dict[str, str] = field(default_factory=dict)
     commit: str = ""
@@ -44,10 +51,12 @@ class Branch:
     def judge(self, running: Branch) -> str:
         """Return what becomes of the running edits: "kept", "lost", or knowingly "edited" again."""
         truth = "kept"
-        for slot, number in running.newest.items():
+        for slot, edit in running.newest.items():
             if running.values[slot] == self.values[slot]:
                 continue
-            if number not in self.known or self.newest.get(slot, 0) < number:
+            has_received_it = any(own.effect == edit.effect for own in self.known)
+            is_behind = slot not in self.newest or self.newest[slot] in running.known
+            if is_behind or not has_received_it:
                 return "lost"
             truth = "edited"
         return truth
@@ -59,7 +68,7 @@ class Developer:
         values = {slot: self.random.choice(("", self.invent(slot))) for slot in SLOTS}
         self.write(values)
         self.branches = {"main": Branch(values=values, commit=self.app.commit("Begin"))}
-        self.edits: dict[tuple[str, int, str], int] = {}
+        self.effects: dict[tuple[str, int, str], int] = {}
         self.releases: list[tuple[Branch, str]] = []
         """What a branch was when it was copied, or rewritten, and the branch that continues it."""
 
@@ -140,13 +149,14 @@ class Developer:
         self.record_edits(own)
 
     def record_edits(self, own: Branch) -> None:
-        """Number what has changed. The same edit on two branches has one number."""
+        """Number what the last commit has changed."""
         own.parent = Branch(set(own.known), dict(own.newest), values=own.values)
         values, edits = self.read(), {}
         for slot, value in values.items():
             if value != own.values[slot]:
-                edit = (slot, own.newest.get(slot, 0), value)
-                edits[slot] = self.edits.setdefault(edit, next(self.numbers))
+                number = next(self.numbers)
+                replaced = own.newest[slot].effect if slot in own.newest else 0
+                edits[slot] = Edit(number, self.effects.setdefault((slot, replaced, value), number))
         own.known |= set(edits.values())
         own.newest |= edits
         own.tip, own.values = edits, values
@@ -167,9 +177,9 @@ class Developer:
             return
         values = self.read()
         edits = source.tip if habit == "cherry-pick" else source.newest
-        for slot, number in edits.items():
+        for slot, edit in edits.items():
             if values[slot] != own.values[slot]:
-                own.newest[slot] = number
+                own.newest[slot] = edit
         own.known |= set(source.tip.values()) if habit == "cherry-pick" else source.known
         own.tip, own.values = {}, values
 
