@@ -78,7 +78,8 @@ def test_only_the_code_of_an_old_revision_can_return(
     assert history.revisions[-1].images == history.revision(1).images
     assert program.running("services.api.egress") == [587]
     assert prod.setting("honeydue:services.admin.build.args.NEXT_PUBLIC_API_URL")
-    assert program.is_in_sync()
+    pending = program.plan_of_the_file().diff.changes
+    assert all(".build.args" in path for path in pending), "only today's arguments are not built"
 
 
 def test_an_upgrade_that_failed_in_4_0_can_be_finished(
