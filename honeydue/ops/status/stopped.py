@@ -23,6 +23,8 @@ def check(readings: Readings) -> Iterator[Line]:
 
     if changes.is_site_stopped(configs[-1]):
         about, cause = "the site", f"`{STOPPED}` is true"
+        if any(service.hosts and not service.is_stopped for service in oldest_first[-1].values()):
+            edits = []  # The site runs without the setting, so other stops have their own reasons.
         edits.insert(0, suggest.pulumi("config rm", STOPPED))
     elif public := stopped_sites(oldest_first[-1]):
         about, cause = ", ".join(public), "the settings have `replicas: 0`"

@@ -328,3 +328,51 @@ def test_an_argument_that_is_added_after_a_code_only_rollback_is_built(
     program.edit(edits)
 
     assert program.plan_of_the_file().diff.changes_images
+
+
+def test_the_fix_for_the_setting_leaves_a_public_service_off_that_was_off_before(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    admin = WORKER | {"port": 80, "hosts": ["admin"], "replicas": 0}
+    program.up(SITE | {"services.admin": admin})
+    program.up({"stopped": True})
+
+    paste_the_fix(prod)
+
+    assert running(prod) == RUNNING
+
+
+def test_a_stop_that_failed_before_it_began_does_not_block_the_rollback(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    night = Night(prod, monkeypatch)
+    prod.edit({"honeydue:release": night.commit()})
+    night.pulumi_up()
+    prod.edit({"honeydue:stopped": True})
+    night.faults.step = "backup"
+
+    night.ops(f"deploy {night.commit()} --yes")
+
+    assert len(night.serving("api")) == 3
+    assert not dangers(prod)
+    assert not prod.stack.history().unfinished
+
+
+def test_a_deploy_onto_a_stopped_site_claims_no_verification(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up({"stopped": True})
+    assert prod.ops("deploy bbbbbbb --yes") == 0
+    assert "verified" not in prod.output
+    assert re.search("skipped +.*no pod runs", prod.output)
+
+
+def test_a_failed_start_is_not_called_a_stop_that_the_operator_asked_for(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    program.up({"stopped": True})
+    program.edit({"stopped": None})
+    program.ends["bbbbbbb"] = "fails"
+    assert prod.ops("deploy bbbbbbb --yes") == 3
+    assert "as you asked" not in prod.output
+    assert "and is still stopped" in prod.output
