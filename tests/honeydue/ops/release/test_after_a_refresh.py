@@ -17,6 +17,7 @@ from tests.support.declared import declared
 from tests.support.fake_api import FakeApi
 from tests.support.fake_night import Night
 from tests.support.fake_production import FakeProduction
+from tests.support.releases import FIRST, after, edited
 
 DANGER = "DANGER: a manual change to worker will be reverted: it is missing from the cluster"
 
@@ -57,6 +58,39 @@ def test_a_repair_returns_the_worker_without_a_refusal(night: Night) -> None:
     code, text = night.ops("repair --yes")
     assert code == 0, text
     assert "worker" in night.cluster.names(Deployment)
+
+
+def test_removing_the_deleted_worker_from_the_stack_file_needs_no_consent(night: Night) -> None:
+    night.prod.edit({"honeydue:services.worker": None})
+    code, text = night.ops("deploy --settings-only --yes")
+    assert code == 0, text
+    assert "worker" not in night.cluster.names(Deployment)
+
+
+def test_a_one_off_command_of_the_deleted_worker_advises_a_repair(night: Night) -> None:
+    code, text = night.ops("run worker -- fix")
+    assert code == 1
+    assert "worker is missing from the cluster" in text
+    assert "ops repair" in text
+
+
+@pytest.mark.parametrize(
+    ("edit", "is_manual"),
+    [({"services.api.hosts": ["api/v2"]}, False), ({"release": "b" * 7}, True)],
+)
+def test_a_route_that_a_failed_deploy_has_replaced_is_no_manual_change(
+    edit: dict[str, Any], is_manual: bool
+) -> None:
+    """A deploy deletes such a route before its smoke test, and a refresh then forgets it."""
+    production = after({})
+    failed = production.run(production.plan(edited(FIRST, edit)), "fails halfway")
+    history = failed.history.model_copy(update={"objects": [("Ingress", "honeydue-0123456789")]})
+    entry, cluster = entry_of("Secret", "database-login"), FakeApi()
+    cluster.put(entry["inputs"])
+
+    drifts = detection.compare(cluster, [entry], expected=history.expected_objects)
+
+    assert any(drift.is_manual for drift in drifts) == is_manual
 
 
 def entry_of(kind: str, name: str) -> dict[str, Any]:
