@@ -14,20 +14,24 @@ ignoreChanges, dependencies …), so this listens one layer lower, at the resour
 from __future__ import annotations
 
 import asyncio
+import copy
 import logging
+import pickle
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
+from unittest import mock
 from zlib import crc32
 
 import pulumi
+import yaml
 from google.protobuf import json_format, struct_pb2
 from pulumi.runtime import mocks, rpc
 from pulumi.runtime import settings as runtime_settings
-from pulumi.runtime.proto import resource_pb2
+from pulumi.runtime.proto import resource_pb2, source_pb2
 
 Properties = dict[str, Any]
 Outputs = Callable[["Recorded"], Mapping[str, Any]]
@@ -36,6 +40,7 @@ Call = Callable[[str, Properties], Mapping[str, Any]]
 SECRET = "1b47061264138c4ac30d75fd1eb44270"
 UNKNOWN = rpc.UNKNOWN
 _SIGNATURE = "4dabf18193072939515e22adb298388d"
+_yaml_texts: dict[bytes, str] = {}
 
 
 @dataclass(frozen=True)
@@ -289,9 +294,54 @@ def record(
 
     # A thread has its own copy of the SDK's settings. It also has a short call stack, which the SDK
     # serializes for every resource.
-    with ThreadPoolExecutor(1) as thread:
+    with _sdk_shortcuts(), _cached_yaml(), ThreadPoolExecutor(1) as thread:
         thread.submit(run_with_mocks).result()
     return recording
+
+
+@contextmanager
+def _sdk_shortcuts() -> Iterator[None]:
+    """Skip work of the SDK that is slow, and has no effect on what a program declares.
+
+    It would create several outputs and tasks for each item within plain data, such as a pod's
+    spec. It would also collect a stack trace for each resource, which a recording omits.
+    """
+    from_input = pulumi.Output.from_input
+
+    def from_input_at_once(value: Any) -> pulumi.Output[Any]:
+        if _is_plain_data(value):
+            return pulumi.Output._from_input_shallow(copy.deepcopy(value))
+        return from_input(value)
+
+    with (
+        mock.patch.object(pulumi.Output, "from_input", staticmethod(from_input_at_once)),
+        mock.patch("pulumi.runtime.resource._get_stack_trace", source_pb2.StackTrace),
+    ):
+        yield
+
+
+def _is_plain_data(value: Any) -> bool:
+    """Return True if the value is JSON, without any output, awaitable or input type within."""
+    if type(value) is dict:
+        return all(type(key) is str and _is_plain_data(item) for key, item in value.items())
+    if type(value) is list:
+        return all(map(_is_plain_data, value))
+    return value is None or type(value) in (str, int, float, bool)
+
+
+@contextmanager
+def _cached_yaml() -> Iterator[None]:
+    """Reuse PyYAML's output for the same arguments. Most runs write the same user_data."""
+    dump = yaml.dump
+
+    def dump_once(data: Any, **options: Any) -> str:
+        arguments = pickle.dumps((data, options))
+        if arguments not in _yaml_texts:
+            _yaml_texts[arguments] = dump(data, **options)
+        return _yaml_texts[arguments]
+
+    with mock.patch.object(yaml, "dump", dump_once):
+        yield
 
 
 @contextmanager
