@@ -115,7 +115,9 @@ def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     """Return the cheapest available types in the same location, and then in its network zone."""
-    offers = sorted(offer for kind in types for offer in _offers(kind) if offer.placement != wanted)
+    offers = sorted(
+        offer for kind in types for offer in _list_usable_offers(kind) if offer.placement != wanted
+    )
     local = [offer for offer in offers if offer.placement.location == wanted.location]
     nearby = [
         offer
@@ -125,7 +127,11 @@ def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     return local[:_SUGGESTIONS] + nearby[:_SUGGESTIONS]
 
 
-def _offers(kind: ServerType) -> list[Offer]:
+def _list_usable_offers(kind: ServerType) -> list[Offer]:
+    """Return an offer for each location that has this type in stock, and has not deprecated it.
+
+    A type that cannot be a node, because it is not x86 or is too small, has no offers.
+    """
     if kind.architecture != "x86" or filled(kind.cores) < CORES or filled(kind.memory) < MEMORY_GB:
         return []
     size = f"{kind.cores} vCPU, {kind.memory:g} GB"

@@ -6,7 +6,8 @@ write, and the fields whose current values it has set (`fieldsV1`). For example:
     {"manager": "kubectl-edit", "time": "…", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
 
 This program writes under two names. Pulumi's provider is `FIELD_OWNER`. A deploy's own patches,
-which pause a canary or put a service back, are `CLIENT_NAME`. Any other writer counts as manual.
+which pause a canary or put a service back, are `CLIENT_NAME`. Any other writer counts as manual,
+except `kubectl-rollout`, because a restart is not drift.
 
 Removing a field adds no entry. So the entries can show that a change is ours, but a manual change
 may leave no trace.
@@ -35,7 +36,10 @@ def has_bypassed_pulumi(writer: Manifest) -> bool:
 
 
 def find_fields_we_patched(live: Manifest) -> set[str]:
-    """Return the fields that a deploy has set without Pulumi's provider, such as `spec.paused`."""
+    """Return the fields that a deploy has set without Pulumi's provider, such as `spec.paused`.
+
+    Only the top-level keys of `spec` are returned. A patch of an image appears as `spec.template`.
+    """
     fields = set()
     for writer in list_writers(live):
         if writer["manager"] == CLIENT_NAME:
