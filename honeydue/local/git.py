@@ -63,7 +63,7 @@ def read_subjects(folder: Path, commits: Collection[str]) -> dict[str, str]:
         log = run("git", "-C", str(folder), "log", *options, *hashes, "--").stdout
     except (OpsError, OSError):
         return {}
-    subjects = {}
+    subjects: dict[str, str] = {}
     for line in log.split("\n"):
         full_hash, _, subject = line.partition(" ")
         subjects |= {commit: subject for commit in hashes if full_hash.startswith(commit)}
