@@ -5,9 +5,9 @@ import json
 import pytest
 
 from honeydue.config.infrastructure import Infrastructure, read_infrastructure
-from tests.honeydue.release.history.test_upgrade import VERSIONS, stored_by
 from tests.support import sample
 from tests.support.sample import config
+from tests.support.stored_samples import VERSIONS, stored_by
 
 
 @pytest.mark.parametrize("stack", ["prod", "staging"])

@@ -65,8 +65,8 @@ def test_a_command_covers_every_database_even_after_a_failure(
 @pytest.mark.usefixtures("jobs")
 def test_the_list_has_every_database_and_survives_a_damaged_one(prod: FakeProduction) -> None:
     assert prod.ops("database") == 0
-    _, other, main = prod.output.splitlines()
-    assert (other.split()[0], other.split()[-1], main.split()[0]) == ("d" * 8, "DSN", "a" * 8)
+    _, other, its_details, main, _ = map(str.split, prod.output.splitlines())
+    assert (other[0], its_details[-1], main[0]) == ("d" * 8, "DSN", "a" * 8)
 
     fill_the_bucket(prod, other="exit 1")
     assert prod.ops("database") == 0
