@@ -112,7 +112,9 @@ def _check_unresolved_references(
     workloads = [text.service]
     pre_deploy = text.service.pre_deploy
     if text.place[2] == "entrypoint" and pre_deploy and not pre_deploy.entrypoint:
-        workloads += filter(None, [text.service.pre_deploy_job])  # It inherits the entrypoint.
+        job = text.service.pre_deploy_job
+        if job:
+            workloads.append(job)  # It inherits the entrypoint.
     for name in _list_intended_references(text.value, known):
         if not all(_is_given(name, text, workload, settings) for workload in workloads):
             cause = f"has $({name}), but the pods get no such variable, so it would stay literal"

@@ -66,6 +66,9 @@ def _command_to_start(name: str, oldest_first: Sequence[Services]) -> str:
     """Return the edit that resumes a job, or gives a service its last number of replicas."""
     if oldest_first[-1][name].suspend:
         return suggest.pulumi("config rm --path", f"{SERVICES}.{name}.suspend")
-    counts = (services[name].replicas for services in reversed(oldest_first) if name in services)
-    count = next(filter(None, counts), 1)
+    count = 1
+    for services in reversed(oldest_first):
+        if name in services and services[name].replicas:
+            count = services[name].replicas
+            break
     return suggest.pulumi("config set --path", f"{SERVICES}.{name}.replicas", str(count))
