@@ -89,14 +89,14 @@ class _Reader:
             return replace(target, start=start, end=end, children=[], alias_of=target)
         node = YamlNode(start, end)
         if isinstance(event, yaml.ScalarEvent):
-            node.data, node.size = self._spelling(event, end), len(event.value) + 1
+            node.data, node.size = self._read_scalar(event, end), len(event.value) + 1
         else:
             self._read_children(node, event, level)
         if event.anchor:
             self._anchors[event.anchor] = node
         return node
 
-    def _spelling(self, event: yaml.ScalarEvent, end: int) -> str:
+    def _read_scalar(self, event: yaml.ScalarEvent, end: int) -> str:
         if event.tag and event.tag.startswith("!"):
             return Plain(f"{event.tag} {event.value}")
         if event.style or event.tag == "tag:yaml.org,2002:str":

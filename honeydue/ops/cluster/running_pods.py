@@ -78,7 +78,7 @@ def choose(cluster: Cluster, history: History, declared: Manifest) -> Choice:
     """
     service = name_in(declared)
     replica_sets = rollout.replica_sets(cluster, service)[::-1]
-    if serving := _serving(cluster.find(Deployment, service), replica_sets):
+    if serving := _list_serving_templates(cluster.find(Deployment, service), replica_sets):
         return _choose_among_serving(history, service, serving)
 
     # The declared and the verified template precede the ReplicaSets, which include manual changes.
@@ -116,7 +116,9 @@ def describe(history: History, service: str, template: Template) -> str:
 # While pods serve
 
 
-def _serving(live: Deployment | None, replica_sets: Iterable[ReplicaSet]) -> list[Template]:
+def _list_serving_templates(
+    live: Deployment | None, replica_sets: Iterable[ReplicaSet]
+) -> list[Template]:
     """Return the template of each ReplicaSet that has a ready pod, other than a canary's."""
     if not live:
         return []
@@ -147,7 +149,7 @@ def _choose_among_serving(history: History, service: str, serving: Sequence[Temp
         )
         difference = f": {' and '.join(names)}" if len(names) > 1 else " in their settings"
         return Choice(chosen, f"the serving pods of {service} differ{difference}")
-    if failed := _rejection(history, service, chosen):
+    if failed := _find_failed_deploy(history, service, chosen):
         return Choice(chosen, f"{service} has kept the pods of {failed}, which has failed")
     return Choice(chosen)
 
@@ -163,7 +165,7 @@ def _unfinished_deploy(history: History, service: str, template: Template) -> Re
     return run
 
 
-def _rejection(history: History, service: str, template: Template) -> Revision | None:
+def _find_failed_deploy(history: History, service: str, template: Template) -> Revision | None:
     """Return a deploy that has failed with these pods.
 
     The annotation names only the first attempt, because a retry does not change the Deployment.

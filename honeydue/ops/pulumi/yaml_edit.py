@@ -28,7 +28,7 @@ def edited(text: str, wanted: dict[str, Any]) -> str | None:
         done = max(done, end)
     result += text[done:]
     with suppress(yaml.YAMLError):
-        if _meaning(parse(result).data) == _meaning(wanted):
+        if _normalize_data(parse(result).data) == _normalize_data(wanted):
             return result
     return None
 
@@ -54,7 +54,7 @@ class _Editor:
             self._change_list(node, wanted)
         elif has_parts and wanted.keys() & node.data.keys():
             self._change_mapping(node, wanted)
-        elif now is None or _meaning(now) != _meaning(wanted):
+        elif now is None or _normalize_data(now) != _normalize_data(wanted):
             self._replace(node, wanted, key)  # It loses its anchor, so its aliases get a copy.
             return
         self._kept[id(node)] = wanted
@@ -73,7 +73,7 @@ class _Editor:
                 continue
             last = value
         for name, data in wanted.items():
-            if name not in present or _meaning(present[name]) != _meaning(data):
+            if name not in present or _normalize_data(present[name]) != _normalize_data(data):
                 self._add(mapping, last, name, data)
 
     def _change_merge(self, value: YamlNode, wanted: dict[str, Any]) -> dict[str, Any]:
@@ -88,7 +88,7 @@ class _Editor:
         return merged
 
     def _change_list(self, node: YamlNode, wanted: list[Any]) -> None:
-        before, after = (list(map(_meaning, items)) for items in (node.data, wanted))
+        before, after = (list(map(_normalize_data, items)) for items in (node.data, wanted))
         last: YamlNode | None = None
         for _, start, end, low, high in SequenceMatcher(None, before, after).get_opcodes():
             new = wanted[low:high]
@@ -106,11 +106,15 @@ class _Editor:
         """Add a mapping's entry, or without a name a list's item."""
         at = self._start(parent, 0)
         if parent.is_flow:
-            entry, separator = _flow(data) if name is None else _pair(name, data), ", "
+            entry = _format_flow(data) if name is None else _pair(name, data)
+            separator = ", "
             at = previous.end if previous else at
         else:
             indent = self._column(at)
-            entry = f"- {_flow(data)}" if name is None else f"{_key(name)}:{_block(data, indent)}"
+            if name is None:
+                entry = f"- {_format_flow(data)}"
+            else:
+                entry = f"{_key(name)}:{_format_block(data, indent)}"
             separator = "\n" + " " * indent
             at = self._comments_below(previous, indent)[0] if previous else at
         self.splices.append((at, at, separator + entry if previous else entry + separator))
@@ -132,10 +136,10 @@ class _Editor:
         text, end = self._text, self._end_of_line(old)
         if not key:
             space = " " if old.start == old.end else ""
-            self.splices.append((old.start, min(old.end, end), space + _flow(new)))
+            self.splices.append((old.start, min(old.end, end), space + _format_flow(new)))
             return
         start, indent = text.index(":", key.end) + 1, self._column(key.start)
-        head, newline, rest = _block(new, indent).partition("\n")
+        head, newline, rest = _format_block(new, indent).partition("\n")
         # The comment of the key's line follows the value, or the header of a value below it.
         is_below = "\n" in text[start : old.end]
         if comment := _COMMENT.match(text, start if is_below else old.end):
@@ -171,30 +175,30 @@ class _Editor:
         return self._text.index("\n", value.end - 1)  # A `|` block ends after its line break.
 
 
-def _meaning(data: Any) -> str:
+def _normalize_data(data: Any) -> str:
     return json.dumps(resolved(data), sort_keys=True)  # To Python, 1 would equal True.
 
 
-def _block(data: Any, indent: int) -> str:
+def _format_block(data: Any, indent: int) -> str:
     """Write what follows a key's colon. A short nested value gets one line."""
-    below, line = "\n" + " " * (indent + 2), _flow(data)
+    below, line = "\n" + " " * (indent + 2), _format_flow(data)
     if not data or (indent > 4 and len(line) < 70 and "\\n" not in line):
         return f" {line}"
     if isinstance(data, dict):
-        return "".join(f"{below}{_key(key)}:{_block(data[key], indent + 2)}" for key in data)
+        return "".join(f"{below}{_key(key)}:{_format_block(data[key], indent + 2)}" for key in data)
     if isinstance(data, list):
-        return "".join(f"{below}- {_flow(item)}" for item in data)
+        return "".join(f"{below}- {_format_flow(item)}" for item in data)
     if isinstance(data, str) and re.fullmatch(r"[!-~][ -~]*\n[ -~\n]*[!-~]\n?", data):
         return below.join([" |" if data.endswith("\n") else " |-", *data.splitlines()])
     return f" {line}"
 
 
-def _flow(data: Any) -> str:
+def _format_flow(data: Any) -> str:
     """Write a value on one line. New texts get quotes, since 12e45 may be a commit."""
     if isinstance(data, dict):
         return "{" + ", ".join(_pair(key, item) for key, item in data.items()) + "}"
     if isinstance(data, list):
-        return "[" + ", ".join(map(_flow, data)) + "]"
+        return "[" + ", ".join(map(_format_flow, data)) + "]"
     if isinstance(data, Plain) and re.fullmatch(r"[\w.+-]*[\w.]([\w.+: -]*\w)?", data):
         return data
     if isinstance(text := resolved(data), str):
@@ -203,9 +207,9 @@ def _flow(data: Any) -> str:
 
 
 def _pair(key: str, data: Any) -> str:
-    return f"{_key(key)}: {_flow(data)}"
+    return f"{_key(key)}: {_format_flow(data)}"
 
 
 def _key(key: str) -> str:
     is_safe = re.fullmatch(r"[A-Za-z_/]([\w./:-]*\w)?", key) and resolved(Plain(key)) == key
-    return key if is_safe else _flow(str(key))
+    return key if is_safe else _format_flow(str(key))

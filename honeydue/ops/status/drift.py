@@ -45,13 +45,13 @@ def check(readings: Readings) -> Iterator[Line]:
     may_be_changing = bool(running or (readings.state.pending and not readings.operation))
     can_be_kept = not is_site_stopped(readings.history.config)  # That overrides `replicas`.
     for drift in drifts[:_MAX_DRIFTS]:
-        yield replace(_drifted(drift, can_be_kept=can_be_kept), unknown=may_be_changing)
+        yield replace(_build_finding(drift, can_be_kept=can_be_kept), unknown=may_be_changing)
     if more := drifts[_MAX_DRIFTS:]:
         title = f"{len(more)} more objects"
         yield Finding(title, "out of sync", "", unknown=may_be_changing, kind=Kind.DRIFT)
 
 
-def _drifted(drift: Drift, *, can_be_kept: bool) -> Finding:
+def _build_finding(drift: Drift, *, can_be_kept: bool) -> Finding:
     is_deployment = drift.kind == "Deployment" and bool(drift.live and drift.manifest)
     is_edited = drift.is_manual and drift.replicas is None
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
@@ -65,10 +65,12 @@ def _drifted(drift: Drift, *, can_be_kept: bool) -> Finding:
             cause += f"; to keep it and apply the stack file, run `{drift.adoption} && {deploy}`"
     else:
         cause += ". This was caused by an unfinished run, and not by a manual change"
-    return Finding(drift.name, _symptom(drift), cause, critical=not is_harmless, kind=Kind.DRIFT)
+    return Finding(
+        drift.name, _describe_symptom(drift), cause, critical=not is_harmless, kind=Kind.DRIFT
+    )
 
 
-def _symptom(drift: Drift) -> str:
+def _describe_symptom(drift: Drift) -> str:
     if not drift.live:
         return "deleted"
     if not drift.manifest:
