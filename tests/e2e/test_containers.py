@@ -218,7 +218,7 @@ def test_a_killed_database_switch_leaves_each_acknowledged_write_in_exactly_one_
     assert old + new == acknowledged, "each write is in one database, and none overtakes another"
     assert min(len(old), len(new)) > 5
     assert "old data" not in operator.must(*REDIS_CLI, "GET", "session")
-    copy = Path(*re.findall(r"--dir (\S+) --dbfilename (\S+)", output)[0])
+    copy = Path(re.findall(r"tasks are kept in (\S+),", output)[0])
     assert b"of the old data" in copy.read_bytes()
     assert not objects(operator, "cronjobs")["cleanup"]["spec"]["suspend"]
     assert operator.changes() == {}
