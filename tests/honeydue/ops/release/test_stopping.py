@@ -15,7 +15,7 @@ from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
 from tests.support.fake_workloads import add_access_log
-from tests.support.releases import PASSWORD, USERS
+from tests.support.releases import FIRST, PASSWORD, USERS, after, edited
 
 API: Final = "services.api"
 WORKER: Final = {"build": {"target": "api"}}
@@ -376,3 +376,14 @@ def test_a_failed_start_is_not_called_a_stop_that_the_operator_asked_for(
     assert prod.ops("deploy bbbbbbb --yes") == 3
     assert "as you asked" not in prod.output
     assert "and is still stopped" in prod.output
+
+
+def test_the_summary_announces_a_stop() -> None:
+    lines = dict(summarize(after({}).plan(edited(FIRST, {"stopped": True}))))
+    assert re.fullmatch("api.* will be stopped, so users will get error 503", lines["stop"])
+
+
+def test_the_summary_promises_no_canary_for_a_start() -> None:
+    newer = edited(FIRST, {"release": "bbbbbbb"})
+    assert "canary" in str(summarize(after({}).plan(newer)))
+    assert "canary" not in str(summarize(after({}, {"stopped": True}).plan(newer)))
