@@ -34,6 +34,13 @@ def kill_early(prod: FakeProduction, plan: Plan) -> None:
     prod.set_history(started(plan, {}).history)
 
 
+@pytest.mark.usefixtures("program")
+def test_a_rollback_measures_the_urls_while_pulumi_starts(prod: FakeProduction) -> None:
+    """A failing URL gets a second request after a pause, which would delay the first good pod."""
+    assert prod.ops("rollback --yes") == 0
+    assert prod.pulumi.updates[-1].measures_ahead
+
+
 def test_after_a_failed_update_of_the_firewall_the_operator_chooses(
     prod: FakeProduction, program: FakeProgram
 ) -> None:
