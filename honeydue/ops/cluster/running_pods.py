@@ -139,7 +139,7 @@ def _choose_among_serving(history: History, service: str, serving: Sequence[Temp
     `serving` is sorted newest first.
     """
     verified = [
-        template for template in serving if not _unfinished_deploy(history, service, template)
+        template for template in serving if not _find_unfinished_deploy(history, service, template)
     ]
     chosen = (verified or serving)[0]
     # A restart also has two ReplicaSets, but they differ only in an annotation.
@@ -154,7 +154,7 @@ def _choose_among_serving(history: History, service: str, serving: Sequence[Temp
     return Choice(chosen)
 
 
-def _unfinished_deploy(history: History, service: str, template: Template) -> Revision | None:
+def _find_unfinished_deploy(history: History, service: str, template: Template) -> Revision | None:
     """Return the unfinished run that brought these pods, unless they are those that should run."""
     run = next((run for run in history.unfinished if run.number == template.revision), None)
     if not run or run.source:  # A redeploy applies a release that has succeeded before.
@@ -170,7 +170,7 @@ def _find_failed_deploy(history: History, service: str, template: Template) -> R
 
     The annotation names only the first attempt, because a retry does not change the Deployment.
     """
-    first = _unfinished_deploy(history, service, template)
+    first = _find_unfinished_deploy(history, service, template)
     if not first:
         return None
     for run in reversed(history.started):

@@ -104,9 +104,9 @@ class _Editor:
         self, parent: YamlNode, previous: YamlNode | None, name: str | None, data: Any
     ) -> None:
         """Add a mapping's entry, or without a name a list's item."""
-        at = self._start(parent, 0)
+        at = self._find_entry_start(parent, 0)
         if parent.is_flow:
-            entry = _format_flow(data) if name is None else _pair(name, data)
+            entry = _format_flow(data) if name is None else _format_pair(name, data)
             separator = ", "
             at = previous.end if previous else at
         else:
@@ -114,14 +114,14 @@ class _Editor:
             if name is None:
                 entry = f"- {_format_flow(data)}"
             else:
-                entry = f"{_key(name)}:{_format_block(data, indent)}"
+                entry = f"{_format_key(name)}:{_format_block(data, indent)}"
             separator = "\n" + " " * indent
             at = self._comments_below(previous, indent)[0] if previous else at
         self.splices.append((at, at, separator + entry if previous else entry + separator))
 
     def _remove(self, parent: YamlNode, index: int, value: YamlNode) -> None:
         """Remove the entry that begins with the child at `index`, and ends with `value`."""
-        start, end, comments = self._start(parent, index), value.end, ""
+        start, end, comments = self._find_entry_start(parent, index), value.end, ""
         before = self._text[:start].rstrip(" ")
         if not parent.is_flow:
             end, comments = self._comments_below(value, self._column(start))
@@ -151,7 +151,7 @@ class _Editor:
             rest += comments
         self.splices.append((start, end, head + newline + rest))
 
-    def _start(self, parent: YamlNode, index: int) -> int:
+    def _find_entry_start(self, parent: YamlNode, index: int) -> int:
         """Return where the entry of this child begins, which may be at a `-` or a `?`."""
         start = parent.children[index].start
         after = parent.children[index - 1].end if index else parent.start
@@ -185,7 +185,9 @@ def _format_block(data: Any, indent: int) -> str:
     if not data or (indent > 4 and len(line) < 70 and "\\n" not in line):
         return f" {line}"
     if isinstance(data, dict):
-        return "".join(f"{below}{_key(key)}:{_format_block(data[key], indent + 2)}" for key in data)
+        return "".join(
+            f"{below}{_format_key(key)}:{_format_block(data[key], indent + 2)}" for key in data
+        )
     if isinstance(data, list):
         return "".join(f"{below}- {_format_flow(item)}" for item in data)
     if isinstance(data, str) and re.fullmatch(r"[!-~][ -~]*\n[ -~\n]*[!-~]\n?", data):
@@ -196,7 +198,7 @@ def _format_block(data: Any, indent: int) -> str:
 def _format_flow(data: Any) -> str:
     """Write a value on one line. New texts get quotes, since 12e45 may be a commit."""
     if isinstance(data, dict):
-        return "{" + ", ".join(_pair(key, item) for key, item in data.items()) + "}"
+        return "{" + ", ".join(_format_pair(key, item) for key, item in data.items()) + "}"
     if isinstance(data, list):
         return "[" + ", ".join(map(_format_flow, data)) + "]"
     if isinstance(data, Plain) and re.fullmatch(r"[\w.+-]*[\w.]([\w.+: -]*\w)?", data):
@@ -206,10 +208,10 @@ def _format_flow(data: Any) -> str:
     return json.dumps(text)
 
 
-def _pair(key: str, data: Any) -> str:
-    return f"{_key(key)}: {_format_flow(data)}"
+def _format_pair(key: str, data: Any) -> str:
+    return f"{_format_key(key)}: {_format_flow(data)}"
 
 
-def _key(key: str) -> str:
+def _format_key(key: str) -> str:
     is_safe = re.fullmatch(r"[A-Za-z_/]([\w./:-]*\w)?", key) and resolved(Plain(key)) == key
     return key if is_safe else _format_flow(str(key))

@@ -10,8 +10,8 @@ from honeydue.errors import OpsError
 from honeydue.release.history.history import History
 
 
-def paths(file: Config, release: Config, history: History) -> list[str]:
-    """Return the settings in which `release` would bring such a value back to the stack file.
+def find_paths(file: Config, release: Config, history: History) -> list[str]:
+    """Return the settings in which `release` would write a now encrypted value in plaintext.
 
     Raises OpsError if the file's secrets are malformed.
     """
@@ -47,9 +47,9 @@ def paths(file: Config, release: Config, history: History) -> list[str]:
 
 
 def with_release(file: Config, release: Config, history: History) -> dict[str, Any]:
-    """Return the file with this release, except that those `paths` stay secrets."""
+    """Return the file with this release, but keep the settings of `find_paths` as secrets."""
     kept: dict[str, Any] = {}
-    for path in paths(file, release, history):
+    for path in find_paths(file, release, history):
         kept[path] = value(file, path)
         name = path.split(".")[1]
         if path.startswith(ENVIRONMENT):

@@ -26,7 +26,7 @@ def create(folder: Path) -> None:
     if (source := installation.source()) is None:
         fix = f"uvx --refresh --from {shlex.quote(str(installation.ROOT))} ops init {name}"
         raise OpsError("only an installed package can write a project, and this is a clone", fix)
-    template = _files(PACKAGE / "template")
+    template = _read_files(PACKAGE / "template")
     for file in (folder, *(folder / essential for essential in _ESSENTIAL)):
         if file.is_file() and (file is folder or file.read_bytes() != template[file.name]):
             fix = "use a new directory. In an existing project, run `ops init` without one"
@@ -57,15 +57,15 @@ def create(folder: Path) -> None:
 
 def refresh_pages(folder: Path) -> None:
     """Replace the copied pages with this version's. A copy's first line has its own path."""
-    if not (pages := _files(PACKAGE / "docs")):
+    if not (pages := _read_files(PACKAGE / "docs")):
         return
-    for name, content in _files(folder / "docs").items():
+    for name, content in _read_files(folder / "docs").items():
         if f"`ops init` replaces docs/{name} ".encode() in content.partition(b"\n")[0]:
             (folder / "docs" / name).unlink()
     _write_missing(folder / "docs", pages)
 
 
-def _files(folder: Path) -> dict[str, bytes]:
+def _read_files(folder: Path) -> dict[str, bytes]:
     files = (file for file in folder.rglob("*") if file.is_file() and file.suffix != ".pyc")
     return {str(file.relative_to(folder)): file.read_bytes() for file in files}
 

@@ -16,7 +16,7 @@ from honeydue.release.drift.detection import Drift
 _MAX_DRIFTS: Final = 5
 
 
-def stopped_services(readings: Readings) -> Iterator[Line]:
+def check_stopped_services(readings: Readings) -> Iterator[Line]:
     """Report the services without replicas, unless they are already reported as drift."""
     explained = {REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(readings))}
     for deployment in filter(in_app_namespace, readings.objects.deployments):

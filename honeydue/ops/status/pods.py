@@ -15,7 +15,7 @@ from honeydue.local.durations import ago
 from honeydue.ops.status.readings import Line, Readings
 
 
-def one_offs(readings: Readings) -> Iterator[Line]:
+def check_one_offs(readings: Readings) -> Iterator[Line]:
     for pod in filter(is_one_off, readings.objects.pods):
         if status_of(pod).phase in ("Pending", "Running"):
             began = created(pod)
@@ -29,7 +29,7 @@ def one_offs(readings: Readings) -> Iterator[Line]:
 def check(readings: Readings) -> Iterator[Line]:
     findings = diagnose(readings.objects)
     explained = {REDIS_STANDBY, *(finding.about for finding in findings)}
-    findings += _unavailable(readings, explained)
+    findings += _report_unavailable(readings, explained)
     if not findings:
         return
     mask = masking(readings.api)
@@ -45,7 +45,7 @@ def check(readings: Readings) -> Iterator[Line]:
         )
 
 
-def killed(readings: Readings) -> list[Finding]:
+def check_killed(readings: Readings) -> list[Finding]:
     pods = [
         pod.to_dict()
         for pod in readings.objects.pods
@@ -55,7 +55,7 @@ def killed(readings: Readings) -> list[Finding]:
     return resource_warnings(pods, now) + crash_warnings(pods, now)
 
 
-def _unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
+def _report_unavailable(readings: Readings, explained: set[str]) -> Iterator[Finding]:
     """Report the Deployments without a ready pod, unless a more specific finding explains that."""
     pods = [pod.to_dict() for pod in readings.objects.pods]
     for deployment in filter(in_app_namespace, readings.objects.deployments):

@@ -20,7 +20,7 @@ from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
 
 
-def taints(readings: Readings) -> Iterator[Line]:
+def check_taints(readings: Readings) -> Iterator[Line]:
     try:
         refuse_a_taint(readings.state.resources)
     except OpsError as error:
@@ -42,7 +42,7 @@ def check(readings: Readings) -> Iterator[Line]:
             about = f"the {run.action}, {run}"
             yield Finding(about, "unfinished", cause, WAIT_FOR_THE_LOCK, unknown=True)
     elif not history.unfinished:  # Otherwise `next_steps` reports the unfinished revision.
-        yield from _unfinished_update(readings)
+        yield from _check_last_update(readings)
         if history.deployed and history.was_left_by_an_older_version:
             yield _warn_of_an_older_version(history.deployed)
 
@@ -62,7 +62,7 @@ def _warn_of_an_older_version(deployed: Revision) -> Finding:
     return warning_about("the release", "older version", cause, fix, kind=Kind.STATE)
 
 
-def _unfinished_update(readings: Readings) -> Iterator[Finding]:
+def _check_last_update(readings: Readings) -> Iterator[Finding]:
     last = next((run for run in readings.updates if _changes_the_state(run)), None)
     has_failed = last and (last.kind, last.result) == ("update", "failed")
     if has_failed or readings.state.pending:
@@ -79,7 +79,7 @@ def _changes_the_state(run: UpdateSummary) -> bool:
     return run.kind == "update"
 
 
-def stack_file(readings: Readings) -> Iterator[Line]:
+def check_stack_file(readings: Readings) -> Iterator[Line]:
     """Report the settings in which the stack file differs from production."""
     history, stack = readings.history, readings.stack
     if not history.deployed_release:
@@ -105,13 +105,13 @@ def stack_file(readings: Readings) -> Iterator[Line]:
     )
 
 
-def plaintext_secrets(readings: Readings) -> Iterator[Line]:
+def check_plaintext_secrets(readings: Readings) -> Iterator[Line]:
     for error in parsing.encryption_errors(readings.stack.settings.written()):
         problem = messages.explain(error, readings.stack.name)
         yield warning_about(problem.setting, "do not commit", f"it {problem.cause}", problem.fix)
 
 
-def missing_images(readings: Readings) -> Iterator[Line]:
+def check_images(readings: Readings) -> Iterator[Line]:
     try:
         missing = images.lost_in_use(readings.stack, readings.api)
     except OpsError as error:

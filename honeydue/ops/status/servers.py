@@ -20,7 +20,7 @@ from honeydue.ops.vendors import firewall
 from honeydue.production.alerts.expiries import expiries
 
 
-def unreachable_sources(readings: Readings) -> Iterator[Line]:
+def report_unreachable_sources(readings: Readings) -> Iterator[Line]:
     for source, error in readings.errors.items():
         if source is not Source.CLUSTER:
             finding = unreachable(source.value, error, critical=source is not Source.HETZNER)
@@ -33,10 +33,10 @@ def check(readings: Readings) -> Iterator[Line]:
     found = list(survey.findings(readings.stack, readings.survey))
     yield from found
     if not found and (error := readings.errors.get(Source.CLUSTER)):
-        yield _unreachable_cluster(readings, error)
+        yield _explain_unreachable_cluster(readings, error)
 
 
-def _unreachable_cluster(readings: Readings, error: OpsError) -> Finding:
+def _explain_unreachable_cluster(readings: Readings, error: OpsError) -> Finding:
     cause = "" if readings.survey.hetzner_error else "its servers are running"
     fix = "docs/troubleshooting.md#access"
     if address := firewall.blocked_address(readings.stack):
@@ -47,7 +47,7 @@ def _unreachable_cluster(readings: Readings, error: OpsError) -> Finding:
     )
 
 
-def undeclared_rules(readings: Readings) -> Iterator[Line]:
+def check_firewall(readings: Readings) -> Iterator[Line]:
     if not readings.has_state or readings.survey.hetzner_error:
         return
     try:
@@ -60,7 +60,7 @@ def undeclared_rules(readings: Readings) -> Iterator[Line]:
         yield warning_about("the firewall", "undeclared rule", cause, kind=Kind.DRIFT)
 
 
-def maintenance(readings: Readings) -> Iterator[Line]:
+def check_maintenance(readings: Readings) -> Iterator[Line]:
     plan = readings.maintenance
     if error := readings.forged:
         yield warning_about("ConfigMap node-maintenance", "invalid", error.what, error.fix)
@@ -70,7 +70,7 @@ def maintenance(readings: Readings) -> Iterator[Line]:
         yield Finding(f"`nodes {plan.command}`", "unfinished", cause, fix, kind=Kind.NODE)
 
 
-def cordoned_nodes(readings: Readings) -> Iterator[Line]:
+def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
     in_maintenance = readings.maintenance.steps if readings.maintenance else ()
     for node in readings.nodes:
         if node.cordoned and not node.problem and node.name not in in_maintenance:
@@ -79,7 +79,7 @@ def cordoned_nodes(readings: Readings) -> Iterator[Line]:
             yield warning_about(node.name, "cordoned", cause, fix)
 
 
-def warnings_and_expiries(readings: Readings) -> list[Finding]:
+def check_warnings_and_expiries(readings: Readings) -> list[Finding]:
     now = datetime.now(UTC)
     nodes = [node.to_dict() for node in readings.objects.nodes]
     events = [event.to_dict() for event in readings.objects.events]
@@ -93,7 +93,7 @@ def warnings_and_expiries(readings: Readings) -> list[Finding]:
     return [*node_warnings(nodes, events, now), *expiring(dates, now)]
 
 
-def traefik(readings: Readings) -> Iterator[Line]:
+def check_traefik(readings: Readings) -> Iterator[Line]:
     """Report a deleted Traefik, or pods with outdated settings (see traefik_values.py)."""
     found = [item for item in readings.objects.daemon_sets if name_of(item) == TRAEFIK]
     if not found and readings.state.entries(Type.CHART_CONFIG):

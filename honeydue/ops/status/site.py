@@ -13,7 +13,7 @@ from honeydue.ops.status.readings import Line, Readings, Traffic
 from honeydue.release.verification.evidence import describe_endpoints
 
 
-def skipped_logins(readings: Readings) -> Iterator[Line]:
+def report_skipped_logins(readings: Readings) -> Iterator[Line]:
     if readings.has_state:
         return
     for check in checks_of(readings.services):
@@ -22,7 +22,7 @@ def skipped_logins(readings: Readings) -> Iterator[Line]:
             yield warning_about(check.url, "not checked", cause)
 
 
-def broken_urls(readings: Readings) -> Iterator[Finding]:
+def report_broken_urls(readings: Readings) -> Iterator[Finding]:
     for result in readings.url_results:
         if result.blocked:
             yield warning_about(result.url, "not checked", result.blocked, result.fix)
@@ -40,7 +40,7 @@ def broken_urls(readings: Readings) -> Iterator[Finding]:
             yield replace(finding, kind=Kind.RELEASE if by_pod else Kind.ROUTE)
 
 
-def requests_of_users(readings: Readings) -> Iterator[Line]:
+def check_requests(readings: Readings) -> Iterator[Line]:
     """Report traffic and error rates, since requests can fail while health checks pass."""
     logged, is_complete, *_ = traffic.read(readings.api, requests.WINDOW_SECONDS)
     if not is_complete and any(service.hosts for service in readings.services.values()):
@@ -57,10 +57,10 @@ def requests_of_users(readings: Readings) -> Iterator[Line]:
         yield Traffic(
             name, total, failed, slow, refused, limited, traffic.format_percentile(served, 0.95)
         )
-        yield from _failing_service(readings, name, served)
+        yield from _report_failing_service(readings, name, served)
 
 
-def _failing_service(
+def _report_failing_service(
     readings: Readings, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
     pods = active_pods(readings.objects.pods, name)

@@ -6,7 +6,7 @@ import pytest
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap
 
-from honeydue.ops.cluster.maintenance import ForgedPlanError, unfinished
+from honeydue.ops.cluster.maintenance import ForgedPlanError, read_unfinished_plan
 from tests.support.fake_cluster import FakeCluster
 
 
@@ -26,4 +26,4 @@ def test_a_plan_that_does_more_than_its_command_is_rejected(data: dict[str, str]
     plan = ConfigMap(metadata=ObjectMeta(name="node-maintenance"), data=data)
     cluster.create(plan, "kube-system")
     with pytest.raises(ForgedPlanError):
-        unfinished(cluster)
+        read_unfinished_plan(cluster)

@@ -198,7 +198,7 @@ def test_the_hetzner_token_must_be_valid_and_have_write_access(
     before = hetzner.app.store.snapshot()
     inject(hetzner.app, Fault("status", "POST", status=403, code="forbidden"))
     answer("too short", HCLOUD, "H" * 64, HCLOUD)
-    assert answers.hetzner_token() == HCLOUD
+    assert answers.ask_for_hetzner_token() == HCLOUD
     output = capsys.readouterr().out
     assert output.count("Invalid value") == 3
     assert "Read & Write" in output
@@ -214,7 +214,7 @@ def test_init_only_warns_of_each_missing_cloudflare_permission(
     answer("y" * 40, CLOUDFLARE)
     stack = mock.Mock()
     stack.settings.zone, stack.settings.written = "", dict
-    stack.settings.cloudflare_token = answers.cloudflare_token()
+    stack.settings.cloudflare_token = answers.ask_for_cloudflare_token()
     assert answers.zone_id(stack) in ZONES
     output = capsys.readouterr().out
     assert "not a valid Cloudflare token" in output
@@ -227,9 +227,9 @@ def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
 ) -> None:
     stack = Stack("prod", STACKS)  # The shipped settings name a registry.
     answer("unknown-token", "builds-token", "nodes-token", "nodes-token", "builds-token")
-    assert answers.registry_token(stack, "read") == "nodes-token"
+    assert answers.ask_for_registry_token(stack, "read") == "nodes-token"
     assert "also has write access" in capsys.readouterr().out
-    assert answers.registry_token(stack, "write") == "builds-token"
+    assert answers.ask_for_registry_token(stack, "write") == "builds-token"
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")

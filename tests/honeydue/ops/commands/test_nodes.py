@@ -15,8 +15,8 @@ import pytest
 from honeydue.clients.kubernetes.client import NAME, SYSTEM
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.local import waiting
-from honeydue.ops.cluster.maintenance import create_plan, unfinished
-from honeydue.ops.cluster.node_steps import newest_kernel
+from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
+from honeydue.ops.cluster.node_steps import find_newest_kernel
 from honeydue.production.k3s.releases import CARRIED, K3s
 from rehearsal.clouds.k3s import RELEASES
 from tests.support.fake_cluster import NO_RESPONSE, pod
@@ -122,7 +122,7 @@ def test_a_restart_reboots_each_node_once_and_in_turn_although_it_is_interrupted
     assert prod.ops("nodes restart --yes") == 0
 
     assert prod.events == maintained(NODES, "reboot")
-    assert unfinished(prod.cluster) is None
+    assert read_unfinished_plan(prod.cluster) is None
 
 
 @pytest.mark.parametrize(("command", "has_stale_pod"), [("restart", True), ("replace", False)])
@@ -171,7 +171,7 @@ def test_traffic_returns_to_a_node_that_cannot_be_drained(prod: FakeProduction) 
 
     assert "honeydue-1 cannot be drained: api" in prod.output
     assert prod.events == maintained(["honeydue-1"])
-    assert unfinished(prod.cluster) is None
+    assert read_unfinished_plan(prod.cluster) is None
 
 
 def test_a_recovered_node_returns_to_dns_before_the_maintenance(prod: FakeProduction) -> None:
@@ -353,6 +353,6 @@ def test_a_removed_kernel_is_not_the_newest() -> None:
 2026-12-09 06:00:02 status config-files linux-image-6.8.0-88-generic:amd64 6.8.0-88.89
 """
     later = "2026-12-20 06:00:00 status installed linux-image-6.8.0-100-generic:amd64 6.8.0-100.1\n"
-    assert newest_kernel(LOG + removal) == "6.8.0-90-generic"
-    assert newest_kernel(later + LOG) == "6.8.0-100-generic"
-    assert newest_kernel(removal) == ""
+    assert find_newest_kernel(LOG + removal) == "6.8.0-90-generic"
+    assert find_newest_kernel(later + LOG) == "6.8.0-100-generic"
+    assert find_newest_kernel(removal) == ""

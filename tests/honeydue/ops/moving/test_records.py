@@ -46,9 +46,9 @@ def test_move_renames_records_of_any_type_in_both_directions(
         assert created.status_code == 200
     sides: list[records.ClusterName] = ["new", "new", "old", "new"]
     for to in sides:
-        zone.rename(records.renames(zone.records(), DNS.zone, HOSTS, to))
+        zone.rename(records.plan_renames(zone.records(), DNS.zone, HOSTS, to))
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
         assert cluster_with_the_users(HOSTS, zone.records()) == to
     ours = [record for record in zone.records() if record.content == NEW]
     with pytest.raises(OpsError, match="traffic was not switched"):  # the old records were deleted
-        records.renames(ours, DNS.zone, HOSTS, "old")
+        records.plan_renames(ours, DNS.zone, HOSTS, "old")

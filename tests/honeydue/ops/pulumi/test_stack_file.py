@@ -116,7 +116,7 @@ def test_setting_a_secret_keeps_every_other_line(production: Production) -> None
 def test_init_keeps_every_line_while_pulumi_creates_the_stack(production: Production) -> None:
     file = production.folder / "Pulumi.new.yaml"
     file.write_text(text := "config:\n  honeydue:environment:\n    ZIP: 01234\n")
-    init._open(Stack.open("new"))
+    init._open_stack(Stack.open("new"))
     assert file.read_text().startswith(f'{text}encryptionsalt: "v1:')
 
 

@@ -80,7 +80,7 @@ def test_a_failing_url_is_blamed_on_the_release_unless_it_has_no_route(
 ) -> None:
     """A redirect loop has no status."""
     result = UrlResult("api", "https://api.myhoneydue.com/", status, 0, "an error")
-    (finding,) = site.broken_urls(Readings(prod.stack, url_results=[result]))
+    (finding,) = site.report_broken_urls(Readings(prod.stack, url_results=[result]))
     assert (finding.kind, finding.service) == (kind, "api")
 
 

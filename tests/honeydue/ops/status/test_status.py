@@ -157,7 +157,7 @@ def test_the_commit_of_a_service_is_that_of_its_ready_pods(
 
     replica_sets = [typed(ReplicaSet, own) for own in map(manifest, ("old", "new"), ready)]
     api = typed(Deployment, manifest("new", 3))
-    assert health._pods(api, replica_sets) == f"3 of 3 ready, {commit}"
+    assert health._summarize_pods(api, replica_sets) == f"3 of 3 ready, {commit}"
 
 
 def test_node_under_maintenance_raises_no_alarm_while_the_command_runs(
