@@ -64,6 +64,15 @@ def test_every_encrypted_setting_is_either_refused_or_summarized_without_its_val
         assert "planted" not in str(list(encryption_errors(written)))
 
 
+def test_only_an_encrypted_setting_is_labelled_as_a_secret() -> None:
+    path = "honeydue:environment.MAPS_TOKEN"
+    change = {path: ("planted", "planted-too")}
+    text = "environment.MAPS_TOKEN will change"
+    assert list(describe_changes(change, ())) == [("setting", text)], "as in honeydue:public"
+    encrypted = encrypted_settings(with_settings({}, {path: secure("planted")}))
+    assert list(describe_changes(change, encrypted)) == [("secret", text)]
+
+
 @pytest.mark.parametrize("path", PLANTED)
 @pytest.mark.usefixtures("program")
 def test_no_plan_prints_an_encrypted_value(prod: FakeProduction, path: str) -> None:

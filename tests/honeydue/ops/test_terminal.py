@@ -6,11 +6,14 @@ import os
 import subprocess
 import sys
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Final
 
 import pytest
 
 from honeydue.clients.kubernetes.log_lines import plain
+from honeydue.ops import terminal
 from honeydue.ops.terminal import aligned
 
 WAIT: Final = """
@@ -32,6 +35,21 @@ TABLE: Final = ["a          b", "[red]long  x"]
 def test_without_a_terminal_a_wait_is_one_plain_line() -> None:
     output = subprocess.check_output([sys.executable, "-c", WAIT], text=True)
     assert output.splitlines() == ["Pulumi makes its preview …", POD, *TABLE]
+
+
+def test_the_time_keeps_counting_from_a_deploy_to_its_rollback(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = datetime.now(UTC)
+    monkeypatch.setattr(terminal, "datetime", SimpleNamespace(now=lambda _: now))
+    terminal.reset_clock()
+    terminal.clock_of_the_change().say_once("api is rolled out")
+    now += timedelta(seconds=75)
+    terminal.clock_of_the_change().say_once("api is rolled out")
+    terminal.reset_clock()
+    terminal.clock_of_the_change().say_once("another command")
+    times = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
+    assert times == ["0:00", "1:15", "0:00"]
 
 
 def test_a_table_is_not_cut_in_the_log_of_a_workflow(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -148,6 +148,19 @@ def test_a_rollback_to_a_revision_without_the_secret_works_and_so_does_the_hotfi
     assert prod.ops("deploy ccccccc --yes") == 0
 
 
+def test_status_does_not_ask_for_a_secret_that_the_stack_file_still_has(
+    prod: FakeProduction,
+) -> None:
+    add_database(prod)
+    FakeProgram(prod).up({SETTING.removeprefix("honeydue:"): True})
+    prod.edit({"honeydue:secrets.DSN": secure(URL)})  # as after an automatic rollback
+
+    (found,) = (found for found in prod.findings() if found["symptom"] == "no backup")
+    assert found["fix"] == "to back it up, deploy that file: ops deploy --settings-only"
+    assert prod.ops("deploy --settings-only --yes") == 0
+    assert not [found for found in prod.findings() if found["symptom"] == "no backup"]
+
+
 def test_a_deployed_assembled_address_blocks_no_hotfix_but_status_warns(
     prod: FakeProduction,
 ) -> None:
