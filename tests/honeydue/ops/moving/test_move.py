@@ -121,7 +121,7 @@ def test_redis_follows_the_users_in_both_directions(
     assert 800 < int(new.execute("TTL", "session")) <= 900
     assert re.search(r"Users were affected for \d", prod.output)
     assert "the database was not tested" in prod.output
-    assert "`kubectl apply` would restart the old worker" in prod.output.splitlines()[-1]
+    assert prod.output.endswith("of your old manifests would restart the old worker.\n")
     assert not clusters.new.objects["ingressroutes"]
     (logs,) = local_folder().glob("*-pods.log")
     assert "=== pod api-1" in logs.read_text()
