@@ -17,11 +17,9 @@ def is_among(commit: str, others: Iterable[str]) -> bool:
 
 def without(commits: Iterable[str], others: Collection[str]) -> set[str]:
     """Return the commits that are not among `others`, without comparing each with every other."""
-    left, whole = set(commits), set(others)
-    lengths = {len(commit) for commit in left | whole if len(commit) >= _SHORTEST}
-    beginnings = {other[:length] for other in whole for length in lengths}
-    return {
-        commit
-        for commit in left - beginnings
-        if not any(commit[:length] in whole for length in lengths)
-    }
+    remaining, excluded = set(commits), set(others)
+    lengths = {len(commit) for commit in remaining | excluded if len(commit) >= _SHORTEST}
+    for length in lengths:  # Either hash may be an abbreviation of the other.
+        remaining -= {other[:length] for other in excluded}
+        remaining -= {commit for commit in remaining if commit[:length] in excluded}
+    return remaining

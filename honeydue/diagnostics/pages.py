@@ -87,7 +87,8 @@ class _References(HTMLParser):
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         attributes = {name: (value or "").strip() for name, value in attrs}
-        reference = attributes.get("src" if tag == "script" else "href")
+        url_attribute = "src" if tag == "script" else "href"
+        reference = attributes.get(url_attribute)
         if not reference:
             return
         with suppress(httpx.InvalidURL, ValueError):  # A browser ignores an invalid URL too.

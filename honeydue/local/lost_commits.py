@@ -117,7 +117,7 @@ class _Comparison:
         If the target has edited that place, its newest commit that has or undoes the change
         decides.
         """
-        if len(commit.parents) > 2:  # Git does not show the own change of such a merge.
+        if len(commit.parents) > 2:  # Git does not show what such a merge itself has changed.
             return False
         for change in commit.patch:
             if not change.new_path and change.old_path in self._renamed_in_target:
@@ -218,7 +218,10 @@ class _Comparison:
 
 
 def _list_renames(commits: Iterable[Commit]) -> list[FileChange]:
-    return [change for commit in commits for change in commit.patch if len(change.paths) == 2]
+    renames: list[FileChange] = []
+    for commit in commits:
+        renames += [change for change in commit.patch if len(change.paths) == 2]
+    return renames
 
 
 def _list_added_text(commits: Iterable[Commit]) -> set[str]:

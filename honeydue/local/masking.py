@@ -26,7 +26,9 @@ def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
     lines = [line.strip() for line in text.splitlines() if not line.startswith("-----")]
     words = _LONG_WORD.findall(text.replace("://", " "))  # A masked `//` would hide the URL.
     parts = {line for line in lines if len(line) >= shortest}.union(words)
-    forms = {form for part in parts for form in _encodings(part)}
+    forms: set[str] = set()
+    for part in parts:
+        forms.update(_encodings(part))
     known = re.compile(_any_of(forms, _GROUPED_LETTERS))
 
     def mask(output: str) -> str:

@@ -82,7 +82,10 @@ class Commit(NamedTuple):
 
     @property
     def paths(self) -> set[str]:
-        return {path for change in self.patch for path in change.paths}
+        paths: set[str] = set()
+        for change in self.patch:
+            paths.update(change.paths)
+        return paths
 
 
 def read_commits(folder: Path, tip: str, *, beyond: str) -> list[Commit]:

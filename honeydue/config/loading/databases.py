@@ -77,11 +77,10 @@ def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
 def _check_addresses_outside_secrets(settings: Settings) -> Iterator[Error]:
     """Check the addresses that no secret has. One that a secret has too is judged there."""
     known = list(chain.from_iterable(other_databases.in_secrets(settings).values()))
-    uses = {
-        use.place: use
-        for use in _find_uses(settings)
-        if not any(_is_same_database(use.connection, connection) for connection in known)
-    }
+    uses = {}
+    for use in _find_uses(settings):
+        if not any(_is_same_database(use.connection, connection) for connection in known):
+            uses[use.place] = use
     replaced = [place for place, use in uses.items() if _is_replaceable(use)]
     for place, use in uses.items():
         name = _name_a_secret(use, settings)

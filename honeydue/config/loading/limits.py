@@ -20,10 +20,10 @@ DNS_RECORDS: Final = 200
 def errors(given: Config) -> Iterator[Error]:
     """Report an exceeded limit at the longest of the values that count towards it."""
     sizes = {place: len(str(value).encode(errors="replace")) for place, value in leaves(given)}
-    passed = {
-        f"honeydue:{key}": section if isinstance(section, str) else _encode_like_go(section)
-        for key, section in given.items()
-    }
+    passed = {}
+    for key, section in given.items():
+        text = section if isinstance(section, str) else _encode_like_go(section)
+        passed[f"honeydue:{key}"] = text
     if len(json.dumps(passed)) > SETTINGS_BYTES:  # as Pulumi's Python runtime encodes them
         yield Error(
             max(sizes, key=sizes.__getitem__),

@@ -149,7 +149,9 @@ def _check_public_variables(settings: Settings) -> Iterator[Error]:
 
     Next.js silently leaves such a variable undefined unless its build gets it.
     """
-    arguments = {name for build in settings.builds.values() for name in build.args}
+    arguments: set[str] = set()
+    for build in settings.builds.values():
+        arguments.update(build.args)
     for name in settings.environment.keys() - arguments:
         if settings.app and name.startswith("NEXT_PUBLIC_"):
             cause = "reaches no build, where Next.js would compile it into the pages"

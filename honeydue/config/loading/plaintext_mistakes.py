@@ -50,7 +50,9 @@ def _entry_for(text: GivenText) -> str:
     """Return the narrowest entry of `honeydue:public` that survives a reordered list."""
     if text.name and not text.name.startswith("-"):
         return text.name
-    return short_name(key(text.place[:-1] if isinstance(text.place[-1], int) else text.place))
+    is_a_list_item = isinstance(text.place[-1], int)
+    place = text.place[:-1] if is_a_list_item else text.place
+    return short_name(key(place))
 
 
 def _how_to_list(text: GivenText, settings: Settings, *, is_alone: bool) -> str:

@@ -6,7 +6,7 @@ from typing import Literal
 from honeydue.config.changes import Config, leaves, leaves_of_file, short_name
 from honeydue.config.loading.messages import is_secret, locate
 from honeydue.config.loading.plaintext import has_a_secret
-from honeydue.config.models.base import names_in
+from honeydue.config.models.base import Place, names_in
 
 Names = tuple[str, ...]
 """A setting's path without `honeydue:` and without list indexes."""
@@ -25,12 +25,14 @@ def classify_secrecy(path: str, values: Sequence[object], encrypted: Collection[
     setting = tuple(short_name(path).split("."))
     if any(names[: len(setting)] == setting[: len(names)] for names in encrypted):
         return "secret"
-    parts = [leaf for value in values for leaf in leaves(value, setting)]
-    if any(("secrets", place[-1]) in encrypted for place, _ in parts):
+    places: list[Place] = []
+    for value in values:
+        places += [place for place, _ in leaves(value, setting)]
+    if any(("secrets", place[-1]) in encrypted for place in places):
         return "secret"
     if any(has_a_secret(setting, value) for value in values):
         return "secret"
-    fields = [locate(names_in(place))[1] for place, _ in parts]
+    fields = [locate(names_in(place))[1] for place in places]
     if any(field and is_secret(field) for field in fields):
         return "secret"
     return "plain" if all(fields) else "unknown"

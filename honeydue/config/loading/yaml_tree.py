@@ -168,8 +168,10 @@ def resolved(data: Any) -> Any:
         return data.lower() == "true"
     if re.fullmatch(NUMBER, data, re.ASCII):
         digits = data.replace("_", "")
+        is_octal = re.fullmatch(r"[-+]?0\d+", digits)
+        base = 8 if is_octal else 0  # With 0, Python takes the base from a prefix such as 0x.
         with suppress(ValueError):
-            return int(digits, 8 if re.fullmatch(r"[-+]?0\d+", digits) else 0)
+            return int(digits, base)
         with suppress(ValueError):
             if math.isfinite(float(digits)):
                 return float(digits)

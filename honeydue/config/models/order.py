@@ -60,5 +60,8 @@ def _reachable(graph: Graph, name: str) -> set[str]:
     new = graph.get(name, set())
     while new:
         reached |= new
-        new = {needed for other in new for needed in graph[other]} - reached
+        needed: set[str] = set()
+        for other in new:
+            needed |= graph[other]
+        new = needed - reached
     return reached

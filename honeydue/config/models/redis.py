@@ -21,4 +21,5 @@ class RedisSettings(Section):
 
     @property
     def mebibytes(self) -> int:
-        return int(self.memory[:-2]) * (1024 if self.memory.endswith("Gi") else 1)
+        number = int(self.memory[:-2])
+        return number * 1024 if self.memory.endswith("Gi") else number

@@ -79,7 +79,8 @@ def _texts_of_service(service: Service) -> Iterator[GivenText]:
     if service.build:
         yield from _named((*place, "build", "args"), "argument", service.build.args, service)
     check = service.healthcheck
-    for word in _words((), "healthcheck", [check] if isinstance(check, str) else check, service):
+    words = [check] if isinstance(check, str) else check
+    for word in _words((), "healthcheck", words, service):
         # Compose's prefixes shift the words, so their indexes are not those of the stack file.
         yield GivenText((*place, "healthcheck"), word.kind, word.name, word.value, service)
     for path, file in service.files.items():
@@ -104,7 +105,8 @@ def _words(
     option = ""
     for index, word in enumerate(map(str, words)):
         is_an_option = word.startswith("-")
-        yield GivenText((*place, index), kind, "" if is_an_option else option, word, service)
+        name = "" if is_an_option else option
+        yield GivenText((*place, index), kind, name, word, service)
         option = word if re.fullmatch(r"--?[\w.-]+", word) else ""
 
 
@@ -113,8 +115,9 @@ def _nested(
 ) -> Iterator[GivenText]:
     """Yield the texts in plain data, such as a middleware or a `patch`."""
     if isinstance(given, list) and place[-1] in _COMMANDS and not _has_sections(given):
-        is_a_containers = place[-3:-2] in (("containers",), ("initContainers",))
-        yield from _words(place, "command" if is_a_containers else kind, given, service)
+        if place[-3:-2] in (("containers",), ("initContainers",)):
+            kind = "command"
+        yield from _words(place, kind, given, service)
     elif isinstance(given, list):
         for index, item in enumerate(given):
             yield from _nested((*place, index), kind, item, service)

@@ -39,7 +39,9 @@ def revision_annotation(
         return {CHANGED_BY: old[CHANGED_BY]} if CHANGED_BY in old else {}
 
     def number(new_hash: str) -> str:
-        return str(old.get(CHANGED_BY, 0) if new_hash == old.get(SPEC_HASH) else revision)
+        if new_hash == old.get(SPEC_HASH):
+            return str(old.get(CHANGED_BY, 0))
+        return str(revision)
 
     return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 

@@ -115,9 +115,10 @@ def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     """Return the cheapest available types in the same location, and then in its network zone."""
-    offers = sorted(
-        offer for kind in types for offer in _list_usable_offers(kind) if offer.placement != wanted
-    )
+    offers: list[Offer] = []
+    for kind in types:
+        offers += [offer for offer in _list_usable_offers(kind) if offer.placement != wanted]
+    offers.sort()
     local = [offer for offer in offers if offer.placement.location == wanted.location]
     nearby = [
         offer

@@ -61,12 +61,13 @@ def _find_ended_backups(diff: Diff, before: Revision) -> list[str]:
     backed_up, remaining = map(other_databases.backed_up, (old, diff.settings))
     covered = set(map(Address.of, [diff.settings.direct_connection, *remaining.values()]))
     added = [remaining[name] for name in remaining.keys() - backed_up.keys()]
-    return [
-        name
-        for name, connection in backed_up.items()
-        if name not in remaining and Address.of(connection) not in covered
-        if not any(other_databases.is_same(connection, other) for other in added)
-    ]
+    ended = []
+    for name, connection in backed_up.items():
+        if name in remaining or Address.of(connection) in covered:
+            continue
+        if not any(other_databases.is_same(connection, other) for other in added):
+            ended.append(name)
+    return ended
 
 
 # Migrations that stay

@@ -115,7 +115,10 @@ def _request_of(pod: Any, resource: str) -> Decimal:
 
 def _in_camel_case(fields: Manifest) -> Manifest:
     """Rename the fields of a pod spec and of its containers. Those of a `patch` need no change."""
-    renamed = {to_camel(key) if "_" in key else key: value for key, value in fields.items()}
+    renamed = {}
+    for key, value in fields.items():
+        name = to_camel(key) if "_" in key else key
+        renamed[name] = value
     if "initContainers" in renamed:
         renamed["initContainers"] = list(map(_in_camel_case, renamed["initContainers"]))
     return renamed

@@ -80,7 +80,8 @@ def has_room(cluster: Cluster, pod: PodSpec, replicas: int) -> bool:
     is_confined = pod.nodeSelector or (pod.affinity and pod.affinity.nodeAffinity)
     for node in nodes:
         pods = [filled(item.spec) for item in present if node_of(item) in (name_of(node), "")]
-        pods += [pod] * (replicas if is_confined else math.ceil(replicas / len(nodes)))
+        share = replicas if is_confined else math.ceil(replicas / len(nodes))
+        pods += [pod] * share
         for resource in filled(node.status).allocatable or {}:
             if measure_free_room(node, pods, resource) < 0:
                 return False
