@@ -16,11 +16,11 @@ def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
     """Return the CronJob's Jobs, oldest first."""
     name = cron_job["metadata"]["name"]
 
-    def is_own(job: Json) -> bool:
+    def is_a_run(job: Json) -> bool:
         owners = [owner["name"] for owner in job["metadata"].get("ownerReferences") or ()]
         return name in (service_of(job), *owners)
 
-    return sorted(filter(is_own, jobs), key=created)
+    return sorted(filter(is_a_run, jobs), key=created)
 
 
 def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding | None:

@@ -98,7 +98,8 @@ def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
 
 def uncached(url: str) -> str:
     """Add a random parameter to the URL, because Cloudflare ignores a client's Cache-Control."""
-    return f"{url}{'&' if '?' in url else '?'}honeydue-check={secrets.token_hex(6)}"
+    separator = "&" if "?" in url else "?"
+    return f"{url}{separator}honeydue-check={secrets.token_hex(6)}"
 
 
 def redirect_check_to_mirror(check: UrlCheck, response: UrlResponse) -> UrlCheck | None:
@@ -137,7 +138,7 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
     if first in check.expected:  # The target of an intended redirect need not be ours.
         return Verdict(by_middleware=not 200 <= last < 300)
     if 200 <= last < 300:
-        return Verdict(error=OPEN if check.needs_a_password else "")
+        return Verdict(error=OPEN) if check.needs_a_password else Verdict()
     cause = _STATUSES.get(last, "the application responded with an error")
     if 300 <= last < 400:
         cause = f"it redirects to {_location(response)} instead of returning 2xx"

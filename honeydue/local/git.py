@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Collection
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from honeydue.errors import OpsError
 from honeydue.local.processes import run
@@ -12,7 +12,14 @@ from honeydue.local.processes import run
 _WITHOUT_STACK_FILES: Final = (".", ":!Pulumi.*.yaml")
 
 
-def describe(project: Path) -> tuple[str, bool | None]:
+class ProjectCode(NamedTuple):
+    """The commit that a project's folder has checked out, and whether it has been edited since."""
+
+    commit: str
+    has_uncommitted_changes: bool | None
+
+
+def describe(project: Path) -> ProjectCode:
     """Return the project's commit and whether it has uncommitted changes, or else ("", None).
 
     Stack files do not count, because a revision lists its changed settings itself.
@@ -22,10 +29,10 @@ def describe(project: Path) -> tuple[str, bool | None]:
         head = run(*git, "rev-parse", "HEAD")
         status = run(*git, "status", "--porcelain", "-unormal", "--", *_WITHOUT_STACK_FILES)
     except (OpsError, OSError):
-        return "", None
+        return ProjectCode("", None)
     if head.returncode or status.returncode:
-        return "", None
-    return head.stdout.strip(), bool(status.stdout)
+        return ProjectCode("", None)
+    return ProjectCode(head.stdout.strip(), bool(status.stdout))
 
 
 def is_unchanged_since(project: Path, commit: str) -> bool:

@@ -32,7 +32,7 @@ def classify_secrecy(path: str, values: Sequence[object], encrypted: Collection[
         return "secret"
     if any(has_a_secret(setting, value) for value in values):
         return "secret"
-    fields = [locate(names_in(place))[1] for place in places]
+    fields = [locate(names_in(place)).field for place in places]
     if any(field and is_secret(field) for field in fields):
         return "secret"
     return "plain" if all(fields) else "unknown"

@@ -70,7 +70,7 @@ def _is_text(place: Place) -> bool:
 
     Only the value of a quantity or a switch matters. A `patch` has Kubernetes's own types.
     """
-    _, field = locate(names_in(place))
+    field = locate(names_in(place)).field
     if not field or field.alias == "cpu" or MAY_BE_OFF in field.metadata:
         return False
     return not re.search(r"\b(int|bool|Any)\b", str(field.annotation))
@@ -81,4 +81,4 @@ def _is_an_item(place: Place) -> bool:
 
     A field without a value is unset, but an item of a list or a map has no default.
     """
-    return locate(names_in(place))[1] is locate(names_in(place[:-1]))[1]
+    return locate(names_in(place)).field is locate(names_in(place[:-1])).field
