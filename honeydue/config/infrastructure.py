@@ -5,6 +5,8 @@ command from checking production, so nothing here validates or raises. Use `Sett
 that changes production.
 """
 
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from honeydue.config import stacks
@@ -34,9 +36,17 @@ class Infrastructure:
     """True until the operator removes `honeydue:move`."""
     given_cluster_name: str = ""
     """`cluster.name` without its default, which depends on the stack."""
+    lists_other_databases: bool = False
+    """True if `database.others` has an entry."""
+    given_serial_numbers: Mapping[str, int] = field(default_factory=dict)
+    """`kubeconfigs` without its default, and without the entries that are not numbers."""
 
     def cluster_name(self, stack: str) -> str:
         return self.given_cluster_name or stacks.cluster(stack)
+
+    def serial_number_of(self, person: str) -> int:
+        """Return the serial number of a person's kubeconfig."""
+        return self.given_serial_numbers.get(person, 1)
 
 
 def read_infrastructure(config: Config) -> Infrastructure:
@@ -57,4 +67,15 @@ def read_infrastructure(config: Config) -> Infrastructure:
         manages_zone=not is_moving and not is_off(value(config, "honeydue:dns.manageZone")),
         is_moving=is_moving,
         given_cluster_name=read_text("cluster.name"),
+        lists_other_databases=bool(value(config, "honeydue:database.others")),
+        given_serial_numbers=_read_serial_numbers(value(config, "honeydue:kubeconfigs")),
     )
+
+
+def _read_serial_numbers(people: object) -> dict[str, int]:
+    numbers: dict[str, int] = {}
+    if isinstance(people, dict):
+        for person, number in people.items():
+            with suppress(TypeError, ValueError, OverflowError):
+                numbers[person] = int(number or 1)
+    return numbers

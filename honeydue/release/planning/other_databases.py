@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from honeydue import suggest
-from honeydue.config.changes import Config, value
+from honeydue.config.changes import Config
+from honeydue.config.infrastructure import read_infrastructure
 from honeydue.config.loading import databases
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
@@ -54,7 +55,7 @@ def _find_ended_backups(diff: Diff, before: Revision) -> list[str]:
     """Return the secrets that a revision backs up, and that no new backup takes over from."""
     config = diff.history.config_of(diff.history.release_of(before))
     # The removal of all backups is a danger of its own.
-    if not (value(config, "honeydue:database.others") and diff.settings.database.backups):
+    if not (read_infrastructure(config).lists_other_databases and diff.settings.database.backups):
         return []
     if not (old := _parse_if_valid(diff.settings.stack, config)):
         return []

@@ -21,6 +21,7 @@ from tests.support.stored_samples import VERSIONS, stored_by
         [config("dns.ssl", "full"), config("move", {"kubeconfig": "old.yaml"})],
         [config("dns.ssl", "full"), config("move", {"kubeconfig": "old.yaml", "ssl": "flexible"})],
         [config("cluster", None)],
+        [config("kubeconfigs", {"anna": 2})],
         [config("smokeTestHeader", "Authorization: Token 123abc")],
     ],
 )
@@ -39,7 +40,17 @@ def test_it_agrees_with_the_validated_settings(changes: list[sample.Change], sta
         manages_zone=settings.manages_zone,
         is_moving=settings.move is not None,
         given_cluster_name=read.given_cluster_name,
+        lists_other_databases=bool(settings.database.others),
+        given_serial_numbers=read.given_serial_numbers,
     )
+    for person, number in settings.kubeconfigs.items():
+        assert read.serial_number_of(person) == number
+
+
+@pytest.mark.parametrize("malformed", ["two", [2], {"secure": "v1:abc"}, None])
+def test_a_malformed_serial_number_counts_as_the_first(malformed: object) -> None:
+    read = read_infrastructure({"honeydue:kubeconfigs": {"anna": malformed, "ben": "3"}})
+    assert (read.serial_number_of("anna"), read.serial_number_of("ben")) == (1, 3)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
