@@ -15,7 +15,7 @@ def is_among(commit: str, others: Iterable[str]) -> bool:
     return any(is_same(commit, other) for other in others)
 
 
-def without(commits: Iterable[str], others: Collection[str]) -> set[str]:
+def exclude_commits(commits: Iterable[str], others: Collection[str]) -> set[str]:
     """Return the commits that are not among `others`, without comparing each with every other."""
     remaining, excluded = set(commits), set(others)
     lengths = {len(commit) for commit in remaining | excluded if len(commit) >= _SHORTEST}

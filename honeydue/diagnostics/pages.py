@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import httpx
 
 from honeydue.config.models.services import is_under
-from honeydue.health.urls import UrlCheck, request_headers, uncached
+from honeydue.health.urls import UrlCheck, add_cache_buster, request_headers
 
 MAX_FILES: Final = 50
 SECONDS: Final = 10
@@ -58,7 +58,9 @@ def load_files(user: httpx.Client, page: Page, check: UrlCheck) -> Page:
     headers = request_headers(check.header, check.mark)
     with suppress(httpx.HTTPError):
         for url in page.files:
-            status = user.get(uncached(url), headers=headers, follow_redirects=False).status_code
+            status = user.get(
+                add_cache_buster(url), headers=headers, follow_redirects=False
+            ).status_code
             if status == 404:
                 return page._replace(missing=url)
             if status == 429 or time.monotonic() > deadline:

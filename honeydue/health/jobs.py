@@ -33,10 +33,10 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding 
         cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
         retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
         return warning_about(name, "job failed", cause, retry)
-    return _missed_run(cron_job, [job for job in runs if job not in ended], now)
+    return _find_missed_run(cron_job, [job for job in runs if job not in ended], now)
 
 
-def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Finding | None:
+def _find_missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Finding | None:
     from cronsim import CronSim  # noqa: PLC0415 - the other rules need only the standard library
 
     name, spec = cron_job["metadata"]["name"], cron_job["spec"]

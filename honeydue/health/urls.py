@@ -96,7 +96,7 @@ def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
     return headers
 
 
-def uncached(url: str) -> str:
+def add_cache_buster(url: str) -> str:
     """Add a random parameter to the URL, because Cloudflare ignores a client's Cache-Control."""
     separator = "&" if "?" in url else "?"
     return f"{url}{separator}honeydue-check={secrets.token_hex(6)}"
@@ -129,7 +129,7 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
         if first == 429:
             return Verdict(unchecked="it returned 429, so a rate limit stopped the request")
         if rejects_login and not check.login_must_work:
-            return _without_a_login(check, response)
+            return _judge_rejected_login(check, response)
         if first in check.expected:
             unchecked = f"it returned {first}, which may come from a Traefik middleware"
             return Verdict(unchecked=unchecked, by_middleware=True)
@@ -141,22 +141,22 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
         return Verdict(error=OPEN) if check.needs_a_password else Verdict()
     cause = _STATUSES.get(last, "the application responded with an error")
     if 300 <= last < 400:
-        cause = f"it redirects to {_location(response)} instead of returning 2xx"
+        cause = f"it redirects to {_read_redirect_target(response)} instead of returning 2xx"
     return Verdict(error=f"{last}: {cause}", rejects_login=rejects_login)
 
 
-def _without_a_login(check: UrlCheck, response: UrlResponse) -> Verdict:
+def _judge_rejected_login(check: UrlCheck, response: UrlResponse) -> Verdict:
     fix = f"{set_login()} && {suggest.ops('deploy --settings-only')}"
     if response.first in (401, 403):
         seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"
         return Verdict(unchecked=seen, fix=fix)
-    seen = f"it returned {response.first}, a redirect to {_location(response)}"
+    seen = f"it returned {response.first}, a redirect to {_read_redirect_target(response)}"
     setting = f"honeydue:services.{check.service_name}.smokeTest"
     fix = f"if the path has changed, update {setting}. If that is a login page: {fix}"
     return Verdict(unchecked=seen, fix=fix)
 
 
-def _location(response: UrlResponse) -> str:
+def _read_redirect_target(response: UrlResponse) -> str:
     """Return a redirect's target, without its query, which may contain a secret."""
     target = re.split("[?#]", response.headers.get("location", ""))[0]
     return quote(target, safe="/:%")[:120] or "another URL"

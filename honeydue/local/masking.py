@@ -28,8 +28,8 @@ def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
     parts = {line for line in lines if len(line) >= shortest}.union(words)
     forms: set[str] = set()
     for part in parts:
-        forms.update(_encodings(part))
-    known = re.compile(_any_of(forms, _GROUPED_LETTERS))
+        forms.update(_list_encodings(part))
+    known = re.compile(_build_alternatives(forms, _GROUPED_LETTERS))
 
     def mask(output: str) -> str:
         if parts:
@@ -39,7 +39,7 @@ def mask_of(secrets: Iterable[str], *, shortest: int = 6) -> Mask:
     return mask
 
 
-def _any_of(texts: Iterable[str], depth: int) -> str:
+def _build_alternatives(texts: Iterable[str], depth: int) -> str:
     """Return a regular expression that matches the longest of these texts at a position.
 
     The texts are grouped by their first `depth` letters, as in `a(?:b|c)` for `ab|ac`. Otherwise
@@ -52,12 +52,12 @@ def _any_of(texts: Iterable[str], depth: int) -> str:
         endings[text[:1]].append(text[1:])
     choices = []
     for letter in sorted(endings, reverse=True):  # A text that ends here is the last choice.
-        rest = _any_of(endings[letter], depth - 1) if letter else ""
+        rest = _build_alternatives(endings[letter], depth - 1) if letter else ""
         choices.append(f"{re.escape(letter)}(?:{rest})")
     return "|".join(choices)
 
 
-def _encodings(value: str) -> set[str]:
+def _list_encodings(value: str) -> set[str]:
     """Return the value in its plain, JSON-escaped and URL-encoded forms."""
     in_json = json.dumps(value, ensure_ascii=False)[1:-1]
     return {

@@ -10,7 +10,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.config.loading.messages import key, remove_command, set_command
+from honeydue.config.loading.messages import key, suggest_remove_command, suggest_set_command
 from honeydue.config.models import other_databases, variables
 from honeydue.config.models.base import Error, Place
 from honeydue.config.models.database import Connection
@@ -56,7 +56,10 @@ def errors(settings: Settings) -> Iterator[Error]:
 
 def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
     stack, listed = settings.stack, settings.database.others
-    backed_up, undecided = other_databases.backed_up(settings), other_databases.undecided(settings)
+    backed_up, undecided = (
+        other_databases.backed_up(settings),
+        other_databases.find_undecided(settings),
+    )
     for name in sorted(settings.secrets):
         place = ("database", "others", name)
         if listed.get(name) and name not in backed_up:
@@ -67,8 +70,8 @@ def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
             yield Error(("secrets", name), cause, fix + _explain_storing(stack, f"{name}_2"))
         elif name in undecided:
             steps = (
-                f"to back it up: {set_command(stack, place, 'true')}",
-                f"if it is not yours to back up: {set_command(stack, place, 'false')}",
+                f"to back it up: {suggest_set_command(stack, place, 'true')}",
+                f"if it is not yours to back up: {suggest_set_command(stack, place, 'false')}",
             )
             cause = f"is missing: the secret {name} has the URL of a database that is not backed up"
             yield Error(place, cause, NEXT_LINE.join(steps))
@@ -76,7 +79,7 @@ def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
 
 def _check_addresses_outside_secrets(settings: Settings) -> Iterator[Error]:
     """Check the addresses that no secret has. One that a secret has too is judged there."""
-    known = list(chain.from_iterable(other_databases.in_secrets(settings).values()))
+    known = list(chain.from_iterable(other_databases.find_in_secrets(settings).values()))
     uses = {}
     for use in _find_uses(settings):
         if not any(_is_same_database(use.connection, connection) for connection in known):
@@ -106,16 +109,16 @@ def _is_same_database(used: Connection, known: Connection) -> bool:
 
 def _explain_storing(stack: str, name: str, *edits: str) -> str:
     """Return the commands that store a database's URL as a secret, and back that up."""
-    store = set_command(stack, ("secrets", name), "", secret=True)
-    listing = set_command(stack, ("database", "others", name), "true")
+    store = suggest_set_command(stack, ("secrets", name), "", secret=True)
+    listing = suggest_set_command(stack, ("database", "others", name), "true")
     otherwise = "If the database is not yours to back up, write false instead of true"
     return " && ".join((store, *edits, listing)) + NEXT_LINE + otherwise
 
 
 def explain_resuming(stack: str, name: str) -> str:
     """Return the fix for a listed secret that the deployed release is missing."""
-    store = set_command(stack, ("secrets", name), "", secret=True)
-    forget = remove_command(stack, ("database", "others", name))
+    store = suggest_set_command(stack, ("secrets", name), "", secret=True)
+    forget = suggest_remove_command(stack, ("database", "others", name))
     deploy = suggest.ops("deploy", settings_only=True)
     steps = (
         f"to back it up again: {store} && {deploy}",
@@ -146,11 +149,11 @@ def _refer_to_secret(
 ) -> list[str]:
     """Return the commands that take a variable from a secret, and undo no other `replaced` one."""
     if place[0] == "environment":
-        return [remove_command(settings.stack, place)]
-    commands = [set_command(settings.stack, place, shlex.quote(f"$({name})"))]
+        return [suggest_remove_command(settings.stack, place)]
+    commands = [suggest_set_command(settings.stack, place, shlex.quote(f"$({name})"))]
     if (listed := settings.services[str(place[1])].secrets) != ALL:
         index = len(listed) + [other for other in replaced if other[:2] == place[:2]].index(place)
-        commands.append(set_command(settings.stack, (*place[:2], "secrets", index), name))
+        commands.append(suggest_set_command(settings.stack, (*place[:2], "secrets", index), name))
     return commands
 
 
@@ -159,7 +162,7 @@ def _refer_to_secret(
 
 def list_other_databases(services: Collection[Service], settings: Settings) -> list[str]:
     """Return the secrets and settings that give these services another database."""
-    in_secrets = other_databases.in_secrets(settings)
+    in_secrets = other_databases.find_in_secrets(settings)
     names = in_secrets.keys() & chain.from_iterable(map(settings.secrets_of, services))
     in_use = list(chain.from_iterable(in_secrets[name] for name in names))
     places: set[Place] = {("services", service.name) for service in services}
@@ -177,7 +180,7 @@ def find_mentions(other: str, settings: Settings) -> list[str]:
     """Return each secret and setting that has the name of the database backed up as `other`."""
     direct = other_databases.connection(settings, other)
     names = [other]  # Behind a pooler, the services use another secret than the backups.
-    for name, connections in other_databases.in_secrets(settings).items():
+    for name, connections in other_databases.find_in_secrets(settings).items():
         if any(other_databases.is_same(direct, connection) for connection in connections):
             names.append(name)
     for use in _find_uses(settings):
@@ -193,15 +196,18 @@ def _find_uses(settings: Settings) -> Iterator[Use]:
     for text in list_texts(settings):
         if text.kind == "secret":
             continue
-        values = _variables_beside(text, settings)
-        for use in (*_find_whole(text, values, settings), *_find_parts(text, values, settings)):
+        values = _list_variables_beside(text, settings)
+        for use in (
+            *_find_whole_addresses(text, values, settings),
+            *_find_parts(text, values, settings),
+        ):
             # Prisma and others need a URL to build, but a build has no database of its own.
             is_a_dummy = text.kind == "argument" and use.connection["host"] in _LOOPBACK
             if not (is_a_dummy or _is_same_database(use.connection, settings.direct_connection)):
                 yield use
 
 
-def _variables_beside(text: GivenText, settings: Settings) -> dict[str, str]:
+def _list_variables_beside(text: GivenText, settings: Settings) -> dict[str, str]:
     """Return the variables and secrets of the pod that gets this text, as its container does."""
     if not (pod := text.service):
         return settings.environment | settings.secret_values
@@ -211,7 +217,9 @@ def _variables_beside(text: GivenText, settings: Settings) -> dict[str, str]:
     return values
 
 
-def _find_whole(text: GivenText, values: Mapping[str, str], settings: Settings) -> Iterator[Use]:
+def _find_whole_addresses(
+    text: GivenText, values: Mapping[str, str], settings: Settings
+) -> Iterator[Use]:
     """Yield the addresses in a text, but none that it only takes over from another variable."""
     expanded = expand(text, settings)
     names = variables.references(text.value)

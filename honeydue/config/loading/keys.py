@@ -48,7 +48,7 @@ def _is_a_ca(certificate: x509.Certificate) -> bool:
 
 def check_ssh_public_key(text: str) -> str:
     """Return the key without a BOM and a line ending."""
-    line = validators.ssh_key_line(text)
+    line = validators.clean_ssh_key_line(text)
     with suppress(*_UNREADABLE):
         load_ssh_public_key(line.encode())
         return line

@@ -17,7 +17,7 @@ BOOT_BYTES: Final = 8000
 DNS_RECORDS: Final = 200
 
 
-def errors(given: Config) -> Iterator[Error]:
+def find_errors(given: Config) -> Iterator[Error]:
     """Report an exceeded limit at the longest of the values that count towards it."""
     sizes = {place: len(str(value).encode(errors="replace")) for place, value in leaves(given)}
     passed = {}

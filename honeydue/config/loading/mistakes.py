@@ -24,7 +24,7 @@ from honeydue.config.loading import (
     reference_mistakes,
     spelling,
 )
-from honeydue.config.loading.messages import remove_command
+from honeydue.config.loading.messages import suggest_remove_command
 from honeydue.config.models import services, validators
 from honeydue.config.models.alerts import SAFEGUARDS, unconfigured_warnings
 from honeydue.config.models.base import UNKNOWN, Error, Place
@@ -53,7 +53,7 @@ _TOKEN: Final = "/run/secrets/kubernetes.io/serviceaccount"
 def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
     yield from spelling.errors(given, spelled)
-    yield from limits.errors(given)
+    yield from limits.find_errors(given)
     yield from _check_name_secure(given, spelled)
     yield from _check_keys_of_move(given)
     zone = str(value(given, "dns.zone"))
@@ -70,7 +70,7 @@ def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
             yield Error(place, cause, "convert it to UTF-8 or base64, and set it again")
         elif check := _KEYS.get(place):
             try:
-                check(validators.key_file(setting))
+                check(validators.clean_key_file(setting))
             except ValueError as error:
                 yield Error(place, str(error))
 
@@ -100,8 +100,8 @@ def find_in_settings(settings: Settings) -> Iterator[Error]:
     """Check how the settings fit together, once each is valid by itself."""
     yield from _check_variables(settings)
     yield from _check_public_variables(settings)
-    yield from plaintext_mistakes.errors(settings)
-    yield from reference_mistakes.errors(settings)
+    yield from plaintext_mistakes.find_errors(settings)
+    yield from reference_mistakes.find_errors(settings)
     yield from _check_safeguards(settings)
     yield from databases.errors(settings)
     for service in settings.services.values():
@@ -119,8 +119,8 @@ def _check_variables(settings: Settings) -> Iterator[Error]:
     stack = settings.stack
     for name in settings.environment.keys() & settings.secrets.keys():
         steps = (
-            f"to keep the secret: {remove_command(stack, ('environment', name))}",
-            f"to keep this value: {remove_command(stack, ('secrets', name))}",
+            f"to keep the secret: {suggest_remove_command(stack, ('environment', name))}",
+            f"to keep this value: {suggest_remove_command(stack, ('secrets', name))}",
         )
         cause = "is also in honeydue:secrets, so the pods would not get this value"
         yield Error(("environment", name), cause, NEXT_LINE.join(steps))

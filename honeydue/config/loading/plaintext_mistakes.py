@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Iterator
 
 from honeydue.config.changes import short_name
-from honeydue.config.loading.messages import key, remove_command, set_command
+from honeydue.config.loading.messages import key, suggest_remove_command, suggest_set_command
 from honeydue.config.loading.plaintext import is_secret
 from honeydue.config.models.base import Error, Place
 from honeydue.config.models.service_config import ALL
@@ -14,7 +14,7 @@ from honeydue.config.models.texts import GivenText, list_texts
 from honeydue.errors import NEXT_LINE
 
 
-def errors(settings: Settings) -> Iterator[Error]:
+def find_errors(settings: Settings) -> Iterator[Error]:
     """Yield an error for each secret in plaintext, unless `honeydue:public` lists it."""
     found = [
         text
@@ -24,12 +24,12 @@ def errors(settings: Settings) -> Iterator[Error]:
         and not _is_listed_as_public(text, settings)
     ]
     places = [text.place for text in found]
-    is_alone = len({_entry_for(text) for text in found}) == 1
+    is_alone = len({_choose_public_entry(text) for text in found}) == 1
     for text in found:
         steps = (
-            _how_to_encrypt(text, places, settings),
+            _advise_encrypting(text, places, settings),
             "If it is a real secret and was ever committed, replace it at its issuer",
-            f"If it is no secret: {_how_to_list(text, settings, is_alone=is_alone)}",
+            f"If it is no secret: {_advise_listing(text, settings, is_alone=is_alone)}",
         )
         yield Error(text.place, "looks like a secret, but is in plaintext", NEXT_LINE.join(steps))
 
@@ -46,7 +46,7 @@ def _is_listed_as_public(text: GivenText, settings: Settings) -> bool:
     return any(short_name(entry) in entries for entry in settings.public)
 
 
-def _entry_for(text: GivenText) -> str:
+def _choose_public_entry(text: GivenText) -> str:
     """Return the narrowest entry of `honeydue:public` that survives a reordered list."""
     if text.name and not text.name.startswith("-"):
         return text.name
@@ -55,18 +55,20 @@ def _entry_for(text: GivenText) -> str:
     return short_name(key(place))
 
 
-def _how_to_list(text: GivenText, settings: Settings, *, is_alone: bool) -> str:
+def _advise_listing(text: GivenText, settings: Settings, *, is_alone: bool) -> str:
     """Return how to add a text to `honeydue:public`: a command only if it `is_alone`.
 
     Commands for several entries would overwrite each other, or leave a gap in the list.
     """
-    entry = _entry_for(text)
+    entry = _choose_public_entry(text)
     if is_alone:
-        return set_command(settings.stack, ("public", len(settings.public)), shlex.quote(entry))
+        return suggest_set_command(
+            settings.stack, ("public", len(settings.public)), shlex.quote(entry)
+        )
     return f"add {entry} to the list honeydue:public in Pulumi.{settings.stack}.yaml"
 
 
-def _how_to_encrypt(text: GivenText, places: list[Place], settings: Settings) -> str:
+def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings) -> str:
     """Return how to turn this text into a secret, without undoing the other `places`' fixes."""
     if text.kind == "route":
         return (
@@ -85,18 +87,18 @@ def _how_to_encrypt(text: GivenText, places: list[Place], settings: Settings) ->
     if place[0] == "services" and taken.count(name) > 1:
         name = "_".join(str(part).upper() for part in place[1:] if part != "environment")
     name = re.sub(r"\W", "_", name)
-    store = set_command(stack, ("secrets", name), "", secret=True)
+    store = suggest_set_command(stack, ("secrets", name), "", secret=True)
     if place[0] == "environment":
-        return f"{store} && {remove_command(stack, place)}"
+        return f"{store} && {suggest_remove_command(stack, place)}"
     if text.kind == "argument":
         mount = (
             f"list it in build.secrets, and use RUN --mount=type=secret,id={name},env={place[-1]}"
         )
-        return f"{store} && {remove_command(stack, place)}{NEXT_LINE}Then {mount}"
-    steps = [store, set_command(stack, place, shlex.quote(f"$({name})"))]
+        return f"{store} && {suggest_remove_command(stack, place)}{NEXT_LINE}Then {mount}"
+    steps = [store, suggest_set_command(stack, place, shlex.quote(f"$({name})"))]
     if (listed := settings.services[str(place[1])].secrets) != ALL:
         in_service = [other for other in places if other[:2] == place[:2]]
         variables = [other for other in in_service if other[-2] == "environment"]
         index = len(listed) + variables.index(place)
-        steps.append(set_command(stack, (*place[:2], "secrets", index), name))
+        steps.append(suggest_set_command(stack, (*place[:2], "secrets", index), name))
     return " && ".join(steps)

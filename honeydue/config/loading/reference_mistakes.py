@@ -26,9 +26,10 @@ _INSTEAD: Final = {
 """What to do instead of a reference, by the kind of the text."""
 
 
-def errors(settings: Settings) -> Iterator[Error]:
+def find_errors(settings: Settings) -> Iterator[Error]:
+    """Yield an error for each reference to a variable that will not be expanded as intended."""
     for text in list_texts(settings):
-        known = _known_names(text, settings)
+        known = _list_known_names(text, settings)
         yield from _check_compose_syntax(text, known)
         yield from _check_double_dollars(text)
         if text.is_expanded:
@@ -38,7 +39,7 @@ def errors(settings: Settings) -> Iterator[Error]:
             yield from _check_unexpanded_references(text, known)
 
 
-def _known_names(text: GivenText, settings: Settings) -> set[str]:
+def _list_known_names(text: GivenText, settings: Settings) -> set[str]:
     names = {*settings.environment, *settings.secrets, *OF_REDIS}
     if text.service:
         names.update(text.service.environment)

@@ -75,11 +75,11 @@ class _Reader:
 
     def document(self) -> YamlNode:
         first = next((event for event in self._events if isinstance(event, yaml.NodeEvent)), None)
-        root = self._node(first, 0) if first else YamlNode(0, 0)
+        root = self._read_node(first, 0) if first else YamlNode(0, 0)
         list(islice(self._events, 2))  # Only the end, or another document, may follow.
         return root
 
-    def _node(self, event: Any, level: int) -> YamlNode:
+    def _read_node(self, event: Any, level: int) -> YamlNode:
         start, end = event.start_mark.index, event.end_mark.index
         if isinstance(event, yaml.AliasEvent):
             if not (target := self._anchors.get(str(event.anchor))):
@@ -108,7 +108,10 @@ class _Reader:
 
     def _read_children(self, node: YamlNode, opening: Any, level: int) -> None:
         while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
-            if level >= MAX_DEPTH or (child := self._node(event, level + 1)).depth >= MAX_DEPTH:
+            if (
+                level >= MAX_DEPTH
+                or (child := self._read_node(event, level + 1)).depth >= MAX_DEPTH
+            ):
                 raise LimitError(f"is nested more than {MAX_DEPTH} levels deep")
             node.children.append(child)
             node.depth = max(node.depth, child.depth + 1)

@@ -18,12 +18,12 @@ def predecessors(declared: Services) -> Graph:
     those constraints, migrations run first, one at a time, followed by the service that is marked
     `primary`.
     """
-    graph = _needs(declared)
+    graph = _map_direct_needs(declared)
     primary = [service for service in declared.values() if service.primary]
     for early in (*services.pre_deploy_jobs(declared), *primary):
-        for name in graph.keys() - _reachable(graph, early.name) - {early.name}:
+        for name in graph.keys() - _find_reachable(graph, early.name) - {early.name}:
             graph[name].add(early.name)
-    needs = {name: _reachable(graph, name) for name in graph}
+    needs = {name: _find_reachable(graph, name) for name in graph}
     before = {}
     for name in graph:
         # Two services that need each other start together, so neither waits.
@@ -31,21 +31,22 @@ def predecessors(declared: Services) -> Graph:
     return {name: set(before[name]) for name in TopologicalSorter(before).static_order()}
 
 
-def workers(declared: Services) -> Graph:
+def find_workers(declared: Services) -> Graph:
     """Map each service that neither is nor needs a public or primary one to all that it needs."""
-    graph = _needs(declared)
+    graph = _map_direct_needs(declared)
     central = {name for name, service in declared.items() if service.hosts or service.primary}
-    needs = {name: _reachable(graph, name) for name in declared.keys() - central}
+    needs = {name: _find_reachable(graph, name) for name in declared.keys() - central}
     return {name: needed for name, needed in needs.items() if central.isdisjoint(needed)}
 
 
 def cyclic_calls(job: Service, declared: Services) -> list[str]:
     """Return the services that a `preDeploy` Job calls, but that must wait for it to finish."""
-    graph = _needs(declared)
-    return [name for name in job.calls if job.name in _reachable(graph, name)]
+    graph = _map_direct_needs(declared)
+    return [name for name in job.calls if job.name in _find_reachable(graph, name)]
 
 
-def _needs(declared: Services) -> Graph:
+def _map_direct_needs(declared: Services) -> Graph:
+    """Map each service and `preDeploy` Job to the services that it calls, and to its Job."""
     graph = {
         pod.name: declared.keys() & pod.calls for pod in services.with_pre_deploy_jobs(declared)
     }
@@ -55,7 +56,7 @@ def _needs(declared: Services) -> Graph:
     return graph
 
 
-def _reachable(graph: Graph, name: str) -> set[str]:
+def _find_reachable(graph: Graph, name: str) -> set[str]:
     reached: set[str] = set()
     new = graph.get(name, set())
     while new:

@@ -45,7 +45,7 @@ def connection(settings: Settings, other: str) -> Connection:
     return known[other]
 
 
-def in_secrets(settings: Settings) -> dict[str, list[Connection]]:
+def find_in_secrets(settings: Settings) -> dict[str, list[Connection]]:
     """Return each secret that points to other databases than the main one, with those."""
     by_secret = {}
     for name, text in sorted(settings.secret_values.items()):
@@ -55,23 +55,23 @@ def in_secrets(settings: Settings) -> dict[str, list[Connection]]:
     return by_secret
 
 
-def decided(settings: Settings) -> set[Address]:
+def find_decided(settings: Settings) -> set[Address]:
     """Return the addresses of the other databases that are backed up or excluded."""
     found = list(backed_up(settings).values())
-    for name, connections in in_secrets(settings).items():
+    for name, connections in find_in_secrets(settings).items():
         if settings.database.others.get(name) is False:
             found += connections
     return set(map(Address.of, found))
 
 
-def undecided(settings: Settings) -> list[str]:
+def find_undecided(settings: Settings) -> list[str]:
     """Return the secrets with a database that is neither backed up nor excluded."""
     if not settings.database.backups:
         return []
-    known = decided(settings)
+    known = find_decided(settings)
     return [
         name
-        for name, connections in in_secrets(settings).items()
+        for name, connections in find_in_secrets(settings).items()
         if settings.database.others.get(name) is not False
         if not known.issuperset(map(Address.of, connections))
     ]
@@ -79,7 +79,7 @@ def undecided(settings: Settings) -> list[str]:
 
 def unlisted(settings: Settings) -> list[str]:
     """Return the secrets that need an entry in honeydue:database.others."""
-    return [name for name in undecided(settings) if name not in settings.database.others]
+    return [name for name in find_undecided(settings) if name not in settings.database.others]
 
 
 def missing(settings: Settings) -> list[str]:

@@ -41,9 +41,9 @@ def list_texts(settings: Settings) -> Iterator[GivenText]:
     """Yield the secrets (decrypted), the shared variables, and the texts of every service."""
     for name, value in settings.secret_values.items():
         yield GivenText(("secrets", name), "secret", name, value)
-    yield from _named(("environment",), "variable", settings.environment, None)
+    yield from _list_named_values(("environment",), "variable", settings.environment, None)
     for service in settings.services.values():
-        yield from _texts_of_service(service)
+        yield from _list_texts_of_service(service)
 
 
 def expand(text: GivenText, settings: Settings) -> str:
@@ -63,42 +63,46 @@ def expand(text: GivenText, settings: Settings) -> str:
 
 def texts_in(place: Place, setting: object) -> Iterator[GivenText]:
     """Yield the texts in any raw setting, such as one of a stored release, with their names."""
-    return _nested(place, "other", setting, None)
+    return _list_nested_texts(place, "other", setting, None)
 
 
-def _texts_of_service(service: Service) -> Iterator[GivenText]:
+def _list_texts_of_service(service: Service) -> Iterator[GivenText]:
     place = ("services", service.name)
-    yield from _named((*place, "environment"), "variable", service.environment, service)
-    yield from _words((*place, "entrypoint"), "command", service.entrypoint, service)
-    yield from _words((*place, "command"), "command", service.command, service)
+    yield from _list_named_values((*place, "environment"), "variable", service.environment, service)
+    yield from _list_words((*place, "entrypoint"), "command", service.entrypoint, service)
+    yield from _list_words((*place, "command"), "command", service.command, service)
     if service.pre_deploy:
         step, job, of_job = service.pre_deploy, service.pre_deploy_job, (*place, "preDeploy")
-        yield from _named((*of_job, "environment"), "variable", step.environment, job)
-        yield from _words((*of_job, "entrypoint"), "command", step.entrypoint, job)
-        yield from _words((*of_job, "command"), "command", step.command, job)
+        yield from _list_named_values((*of_job, "environment"), "variable", step.environment, job)
+        yield from _list_words((*of_job, "entrypoint"), "command", step.entrypoint, job)
+        yield from _list_words((*of_job, "command"), "command", step.command, job)
     if service.build:
-        yield from _named((*place, "build", "args"), "argument", service.build.args, service)
+        yield from _list_named_values(
+            (*place, "build", "args"), "argument", service.build.args, service
+        )
     check = service.healthcheck
     words = [check] if isinstance(check, str) else check
-    for word in _words((), "healthcheck", words, service):
+    for word in _list_words((), "healthcheck", words, service):
         # Compose's prefixes shift the words, so their indexes are not those of the stack file.
         yield GivenText((*place, "healthcheck"), word.kind, word.name, word.value, service)
     for path, file in service.files.items():
         if file.text is not None:
             yield GivenText((*place, "files", path, "text"), "file", "", file.text, service)
     for index, middleware in enumerate(service.middlewares):
-        yield from _nested((*place, "middlewares", index), "route", middleware.spec, service)
-    yield from _nested((*place, "patch"), "other", service.patch, service)
+        yield from _list_nested_texts(
+            (*place, "middlewares", index), "route", middleware.spec, service
+        )
+    yield from _list_nested_texts((*place, "patch"), "other", service.patch, service)
 
 
-def _named(
+def _list_named_values(
     place: Place, kind: Kind, values: Mapping[str, str], service: Service | None
 ) -> Iterator[GivenText]:
     for name, value in values.items():
         yield GivenText((*place, name), kind, name, value, service)
 
 
-def _words(
+def _list_words(
     place: Place, kind: Kind, words: Sequence[Any], service: Service | None
 ) -> Iterator[GivenText]:
     """Yield a command's words. In `--api-token 123`, the option is the name of the next word."""
@@ -110,23 +114,23 @@ def _words(
         option = word if re.fullmatch(r"--?[\w.-]+", word) else ""
 
 
-def _nested(
+def _list_nested_texts(
     place: Place, kind: Kind, given: object, service: Service | None
 ) -> Iterator[GivenText]:
     """Yield the texts in plain data, such as a middleware or a `patch`."""
     if isinstance(given, list) and place[-1] in _COMMANDS and not _has_sections(given):
         if place[-3:-2] in (("containers",), ("initContainers",)):
             kind = "command"
-        yield from _words(place, kind, given, service)
+        yield from _list_words(place, kind, given, service)
     elif isinstance(given, list):
         for index, item in enumerate(given):
-            yield from _nested((*place, index), kind, item, service)
+            yield from _list_nested_texts((*place, index), kind, item, service)
     elif isinstance(given, dict) and isinstance(place[-1], int) and given.keys() == _NAMED_VALUE:
         kind = "variable" if place[-2] == "env" else kind  # or a probe's header
         yield GivenText((*place, "value"), kind, str(given["name"]), str(given["value"]), service)
     elif isinstance(given, dict):
         for key, item in given.items():
-            yield from _nested((*place, key), kind, item, service)
+            yield from _list_nested_texts((*place, key), kind, item, service)
     elif isinstance(given, str | int):
         yield GivenText(place, kind, _name_at(place), str(given), service)
 

@@ -15,7 +15,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from honeydue.config.models.base import Boolean, Integer, Section, Text, VariableName, as_text, text
 
 
-def _address_or_range(value: str) -> str:
+def _check_address_or_range(value: str) -> str:
     """Return the value if Traefik accepts it as an IP address or range, or raise ValueError.
 
     Python also accepts a netmask and an IPv6 zone, which Traefik does not.
@@ -27,13 +27,13 @@ def _address_or_range(value: str) -> str:
     raise ValueError("must be an IP address or a CIDR range, such as 192.0.2.0/24")
 
 
-def _error_status(status: int) -> int:
+def _check_error_status(status: int) -> int:
     if status < 400 or status not in list(HTTPStatus):
         raise ValueError("must be a standard HTTP error status, such as 404")
     return status
 
 
-Ranges = tuple[Annotated[str, AfterValidator(_address_or_range)], ...]
+Ranges = tuple[Annotated[str, AfterValidator(_check_address_or_range)], ...]
 HeaderName = Annotated[str, text(r"[\w.-]+", "a header name, such as X-Robots-Tag")]
 Duration = Annotated[
     str,
@@ -64,7 +64,7 @@ class SourceCriterion(Section):
     """Counts by host."""
 
     @model_validator(mode="after")
-    def _one_criterion(self) -> Self:
+    def _require_one_criterion(self) -> Self:
         if sum(bool(value) for _, value in self) != 1:
             raise ValueError("must have exactly one criterion")
         return self
@@ -88,7 +88,7 @@ class IpAllowList(Section):
 
     source_range: Annotated[Ranges, Field(min_length=1)]
     """The IP addresses and CIDR ranges to admit."""
-    reject_status_code: Annotated[Integer, AfterValidator(_error_status)] = 403
+    reject_status_code: Annotated[Integer, AfterValidator(_check_error_status)] = 403
     """The status that other clients get."""
     ip_strategy: IpStrategy | None = None
     """How to find the client's address. Default: the one that Cloudflare saw."""
@@ -162,7 +162,7 @@ class Headers(Section):
     """Headers and values that mark a request as HTTPS."""
 
     @model_validator(mode="after")
-    def _sets_something(self) -> Self:
+    def _require_an_option(self) -> Self:
         if not any(value for _, value in self):
             raise ValueError("must turn on at least one option, such as frameDeny: true")
         return self

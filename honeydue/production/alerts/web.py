@@ -15,7 +15,7 @@ TIMEOUT_SECONDS: Final = 10
 USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.
 
 
-def reason_of(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """Describe an error without its message, which could contain a URL or a response."""
     if isinstance(error, HTTPError):
         error.close()
@@ -57,7 +57,7 @@ def check_url(check: urls.UrlCheck) -> Finding | None:
 def _request(check: urls.UrlCheck) -> urls.UrlResponse:
     redirects = _Redirects(follows=not check.is_required)
     opener = request.build_opener(redirects, request.HTTPCookieProcessor())
-    url = urls.uncached(check.url) if check.is_required else check.url
+    url = urls.add_cache_buster(check.url) if check.is_required else check.url
     get = request.Request(url, headers=USER_AGENT | urls.request_headers(check.header))
     try:
         response = opener.open(get, timeout=TIMEOUT_SECONDS)
@@ -65,7 +65,7 @@ def _request(check: urls.UrlCheck) -> urls.UrlResponse:
         response = error
     except (OSError, HTTPException) as error:
         return urls.UrlResponse(
-            first=redirects.first, last=0, error=f"no response: {reason_of(error)}"
+            first=redirects.first, last=0, error=f"no response: {describe_error(error)}"
         )
     with response:
         body = response.read(100_000) if response.status in (403, 429) else b""

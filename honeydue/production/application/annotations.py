@@ -38,12 +38,12 @@ def revision_annotation(
     if revision is None:
         return {CHANGED_BY: old[CHANGED_BY]} if CHANGED_BY in old else {}
 
-    def number(new_hash: str) -> str:
+    def choose_revision(new_hash: str) -> str:
         if new_hash == old.get(SPEC_HASH):
             return str(old.get(CHANGED_BY, 0))
         return str(revision)
 
-    return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
+    return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(choose_revision)}
 
 
 def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:

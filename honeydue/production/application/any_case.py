@@ -15,7 +15,7 @@ START: Final = "/{0}^"
 """Anchors an expression. An Ingress's path must begin with a slash, and `/{0}` matches nothing."""
 
 
-def patterns(route: Route, declared: Services) -> list[str]:
+def build_patterns(route: Route, declared: Services) -> list[str]:
     """Return the regular expressions for the other spellings of a middleware's route.
 
     They match only requests that this service gets anyway, so the part of the path that comes from
@@ -39,7 +39,7 @@ def patterns(route: Route, declared: Services) -> list[str]:
     return found
 
 
-def priority(route: Route) -> int:
+def compute_priority(route: Route) -> int:
     """Return the priority of those expressions: just below the route, and above any shorter one.
 
     A route's own priority is the length of the rule that Traefik writes for it, which is copied

@@ -49,12 +49,12 @@ def let_longer_paths_win(chain: Sequence[Middleware]) -> list[Middleware]:
     for index, entry in entries.items():
         overridden: set[tuple[str, str]] = set()
         for other in entries.values():
-            if _depth(other) > _depth(entry):
+            if _measure_path(other) > _measure_path(entry):
                 overridden |= _headers_set_by(other.options)
-        kept[index] = _without(entry.options, overridden)
+        kept[index] = _drop_headers(entry.options, overridden)
 
     with_cors = [index for index, entry in entries.items() if entry.options.keys() & _CORS.keys()]
-    if len({_depth(entries[index]) for index in with_cors}) > 1:
+    if len({_measure_path(entries[index]) for index in with_cors}) > 1:
         _gather_cors([kept[index] for index in with_cors])
 
     result = []
@@ -66,7 +66,8 @@ def let_longer_paths_win(chain: Sequence[Middleware]) -> list[Middleware]:
     return result
 
 
-def _depth(entry: Middleware) -> int:
+def _measure_path(entry: Middleware) -> int:
+    """Return the length of the middleware's path, without a trailing slash."""
     return len(entry.path.rstrip("/"))
 
 
@@ -81,7 +82,7 @@ def _headers_set_by(options: Options) -> set[tuple[str, str]]:
     return headers
 
 
-def _without(options: Options, headers: set[tuple[str, str]]) -> Options:
+def _drop_headers(options: Options, headers: set[tuple[str, str]]) -> Options:
     """Return a copy of the options that leaves these headers alone."""
     kept: Options = {}
     for option, value in options.items():

@@ -33,6 +33,7 @@ class Offer(NamedTuple):
 
 
 def placements(cluster: ClusterSettings, names: Collection[str]) -> dict[str, Placement]:
+    """Return the server type and the location of each of these nodes, by name."""
     return {
         node.name: Placement(cluster.server_type_of(node), cluster.location_of(node))
         for node in cluster.nodes
@@ -72,7 +73,7 @@ def how_to_order_another(
     (wanted,) = orders(cluster, names)
     lines = []
     all_use_the_default = all(node.name in names and not node.server_type for node in cluster.nodes)
-    for offer in alternatives(wanted, types):
+    for offer in find_alternatives(wanted, types):
         server_type, location = offer.placement
         settings = {}
         for index, node in enumerate(cluster.nodes):
@@ -113,7 +114,7 @@ def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
     return available
 
 
-def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
+def find_alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     """Return the cheapest available types in the same location, and then in its network zone."""
     offers: list[Offer] = []
     for kind in types:

@@ -17,13 +17,13 @@ def validate(file: Path) -> None:
     """Raise OpsError if trivy would misread the file, or could not read it."""
     try:
         content = file.read_bytes() if file.exists() else b""
-        _check(yaml.load(content, yaml.CSafeLoader) or {})
+        _check_document(yaml.load(content, yaml.CSafeLoader) or {})
     except (yaml.YAMLError, ValueError) as error:
         cause = " ".join(str(error).replace('in "<byte string>",', "at").split())
         raise OpsError(f"{file.name} is invalid: {cause}", "correct the file") from None
 
 
-def _check(document: Any) -> None:
+def _check_document(document: Any) -> None:
     if not isinstance(document, dict):
         raise ValueError("it must begin with `vulnerabilities:`")
     _refuse_unknown_keys("it", document, _SECTIONS)

@@ -25,7 +25,7 @@ class BuildError(OpsError):
 
     def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-LINES:]
-        super().__init__("\n  ".join([cause, *(f"| {shortened(line)}" for line in lines)]), fix)
+        super().__init__("\n  ".join([cause, *(f"| {shorten_line(line)}" for line in lines)]), fix)
         self.output = output
         self.tool = tool
         """The tool that failed. Empty once the cause has been identified."""
@@ -36,7 +36,7 @@ class BuildError(OpsError):
         return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 
-def shortened(line: str, width: int = WIDTH) -> str:
+def shorten_line(line: str, width: int = WIDTH) -> str:
     """Return a line of a tool's output that is safe to print. Mask its secrets first.
 
     A long line loses its middle, because Go programs such as Docker put the cause of an error last.
@@ -49,7 +49,7 @@ def shortened(line: str, width: int = WIDTH) -> str:
 
 def report(line: str) -> None:
     """Print a line of progress, which Pulumi shows as the status of the build."""
-    print(PROGRESS + shortened(line, 150), file=sys.stderr, flush=True)
+    print(PROGRESS + shorten_line(line, 150), file=sys.stderr, flush=True)
 
 
 def run(*command: str) -> str:
@@ -60,10 +60,10 @@ def run(*command: str) -> str:
 def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
     done = processes.run(*command, stdin=stdin)
     if done.returncode:
-        raise tool_error(command, (done.stdout + done.stderr).decode(errors="replace"))
+        raise build_tool_error(command, (done.stdout + done.stderr).decode(errors="replace"))
     return bytes(done.stdout)
 
 
-def tool_error(command: Sequence[str], output: str) -> BuildError:
+def build_tool_error(command: Sequence[str], output: str) -> BuildError:
     what = " ".join(takewhile(lambda word: not word.startswith("-"), command[:3]))
     return BuildError(f"{what} failed", "see the output above", output, tool=command[0])

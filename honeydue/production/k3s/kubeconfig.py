@@ -8,7 +8,7 @@ from typing import Any
 from honeydue.production.k3s import go_yaml
 
 
-def group(person: str, public_key: str) -> str:
+def name_group(person: str, public_key: str) -> str:
     """Return an RBAC group name unique to this key, such as `honeydue:anna:5d41402abc4b2a76`."""
     return f"honeydue:{person}:{hashlib.sha256(public_key.encode()).hexdigest()[:16]}"
 
@@ -34,8 +34,11 @@ def kubeconfig(
     current = current or next(iter(servers))
     if only_this_node:
         servers = {current: servers[current]}
-    ca = {"certificate-authority-data": _base64(server_ca)}
-    credentials = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
+    ca = {"certificate-authority-data": _encode_base64(server_ca)}
+    credentials = {
+        "client-certificate-data": _encode_base64(certificate),
+        "client-key-data": _encode_base64(key),
+    }
     if password:
         credentials |= {"username": "server", "password": password}
     context = {"user": user}
@@ -55,5 +58,5 @@ def kubeconfig(
     return go_yaml.dump(document)
 
 
-def _base64(text: str) -> str:
+def _encode_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()

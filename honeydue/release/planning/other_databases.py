@@ -23,7 +23,7 @@ from honeydue.release.planning.plan import Plan
 # Backups that end
 
 
-def dangers_of_a_deploy(diff: Diff) -> Iterator[Danger]:
+def find_deploy_dangers(diff: Diff) -> Iterator[Danger]:
     """Yield a danger for each database whose backups a deploy will end.
 
     The hotfix after a failed rollback or rebuild is not blamed for what that run would have ended.

@@ -50,8 +50,8 @@ def asks_for_more(diff: Diff) -> bool:
     if not diff.history.deployed:
         return False
     for resource in _RESOURCES:
-        before = _deployed_groups(diff, resource)
-        for name, group in _wanted_groups(diff, resource).items():
+        before = _group_deployed_pods(diff, resource)
+        for name, group in _group_wanted_pods(diff, resource).items():
             old = before.get(name)
             if not old or group.replicas > old.replicas or group.request > old.request:
                 return True
@@ -60,16 +60,16 @@ def asks_for_more(diff: Diff) -> bool:
 
 def require_room(cluster: Cluster, diff: Diff) -> None:
     """Raise OpsError if the release's pods cannot all run, even with every declared node Ready."""
-    nodes = _nodes_to_measure(diff.settings.cluster, cluster.all(Node))
+    nodes = _choose_nodes_to_measure(diff.settings.cluster, cluster.all(Node))
     if not nodes:
         return
     others = list(filter(_is_unrelated_pod, cluster.all(Pod, ALL_NAMESPACES)))
     has_reserved_nodes = any(map(_is_reserved, nodes.values()))
     for resource in _RESOURCES:
-        groups = list(_wanted_groups(diff, resource).values())
+        groups = list(_group_wanted_pods(diff, resource).values())
         if has_reserved_nodes:  # A spread leaves those out, unless the pods tolerate their taint.
             groups = [group._replace(is_spread=False) for group in groups]
-        groups += _movable_groups(others, resource)
+        groups += _group_movable_pods(others, resource)
         room = {name: _measure_room(node, others, resource) for name, node in nodes.items()}
         if shortage := find_shortage(groups, list(room.values())):
             raise _explain_shortage(resource, shortage, groups, room)
@@ -78,11 +78,11 @@ def require_room(cluster: Cluster, diff: Diff) -> None:
 # What the pods need
 
 
-def _wanted_groups(diff: Diff, resource: str) -> dict[str, PodGroup]:
+def _group_wanted_pods(diff: Diff, resource: str) -> dict[str, PodGroup]:
     return _group_pods(diff, diff.settings.services, diff.release.redis, resource)
 
 
-def _deployed_groups(diff: Diff, resource: str) -> dict[str, PodGroup]:
+def _group_deployed_pods(diff: Diff, resource: str) -> dict[str, PodGroup]:
     redis = filled(diff.history.deployed_release).redis
     return _group_pods(diff, diff.deployed_services, redis, resource)
 
@@ -108,19 +108,19 @@ def _group_pods(
 def _request_of(pod: Any, resource: str) -> Decimal:
     """Return what a pod spec with the field names of Pulumi's SDK requests."""
     try:
-        return sum_requests(_in_camel_case(pod), resource)
+        return sum_requests(_convert_to_camel_case(pod), resource)
     except (AttributeError, TypeError, ValueError):  # Kubernetes will report the invalid `patch`.
         return Decimal(0)
 
 
-def _in_camel_case(fields: Manifest) -> Manifest:
+def _convert_to_camel_case(fields: Manifest) -> Manifest:
     """Rename the fields of a pod spec and of its containers. Those of a `patch` need no change."""
     renamed = {}
     for key, value in fields.items():
         name = to_camel(key) if "_" in key else key
         renamed[name] = value
     if "initContainers" in renamed:
-        renamed["initContainers"] = list(map(_in_camel_case, renamed["initContainers"]))
+        renamed["initContainers"] = list(map(_convert_to_camel_case, renamed["initContainers"]))
     return renamed
 
 
@@ -139,7 +139,7 @@ def _is_fixed(pod: Pod) -> bool:
     return namespace_of(pod) == SYSTEM or "DaemonSet" in owners
 
 
-def _movable_groups(others: Sequence[Pod], resource: str) -> list[PodGroup]:
+def _group_movable_pods(others: Sequence[Pod], resource: str) -> list[PodGroup]:
     return [
         PodGroup(label(pod) or name_of(pod), 1, sum_requests(filled(pod.spec).to_dict(), resource))
         for pod in others
@@ -150,7 +150,7 @@ def _movable_groups(others: Sequence[Pod], resource: str) -> list[PodGroup]:
 # What the nodes offer
 
 
-def _nodes_to_measure(declared: ClusterSettings, listed: Sequence[Node]) -> dict[str, Node]:
+def _choose_nodes_to_measure(declared: ClusterSettings, listed: Sequence[Node]) -> dict[str, Node]:
     """Map each declared node to a Node of its size. Return {} if the size of any is unknown.
 
     A node that is down counts in full. One that has not joined yet is as large as another with the
@@ -181,7 +181,7 @@ def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
 def _explain_shortage(
     resource: str, shortage: Shortage, groups: Sequence[PodGroup], room: Mapping[str, Decimal]
 ) -> OpsError:
-    def amount(quantity: Decimal) -> str:
+    def format_amount(quantity: Decimal) -> str:
         return f"{int(quantity * 1000)}m" if resource == "cpu" else f"{int(quantity / 2**20)}Mi"
 
     group = shortage.group
@@ -193,11 +193,11 @@ def _explain_shortage(
         f"lower a `{resource}` or `replicas` in the stack file, or add a node: {NODES_PAGE}",
     )
     error.add_line(
-        f"{pod} needs {amount(group.request)}, but at most {amount(shortage.left)} would be left "
-        "on a node that may run it"
+        f"{pod} needs {format_amount(group.request)}, but at most "
+        f"{format_amount(shortage.left)} would be left on a node that may run it"
     )
-    needs = [f"{need.name} {need.replicas} x {amount(need.request)}" for need in groups]
+    needs = [f"{need.name} {need.replicas} x {format_amount(need.request)}" for need in groups]
     error.add_line(f"pods:  {', '.join(needs)}")
-    offers = [f"{name} {amount(free)}" for name, free in room.items()]
+    offers = [f"{name} {format_amount(free)}" for name, free in room.items()]
     error.add_line(f"room:  {', '.join(offers)}")
     return error

@@ -81,7 +81,7 @@ class Displacement:
             self._settled_since = now
         elif now - self._settled_since >= SCHEDULER_SECONDS:
             self.services = list(displaced)
-            raise _explain(displaced)
+            raise _explain_displacement(displaced)
         report(f"{', '.join(displaced)}: a pod is waiting for room on a node")
         return True
 
@@ -127,7 +127,7 @@ def _count_scheduled(pods: Iterable[Pod]) -> Counter[str]:
     return Counter(label(pod) for pod in pods if node_of(pod) and not is_terminating(pod))
 
 
-def _explain(displaced: dict[str, str]) -> ReleaseError:
+def _explain_displacement(displaced: dict[str, str]) -> ReleaseError:
     error = ReleaseError(
         f"this release leaves no room on the nodes for a pod of {', '.join(displaced)}",
         f"lower a `memory`, `cpu` or `replicas` in the stack file, or add a node: {NODES_PAGE}",

@@ -109,7 +109,7 @@ def find_shortage(groups: Sequence[PodGroup], room: Sequence[Decimal]) -> Shorta
         group, number = pods[position]
         if number == 0:
             slots = tuple(_Slot(slot.free, 0) for slot in slots)
-        arrangements = _with_another_pod(slots, group)
+        arrangements = _list_ways_to_add_a_pod(slots, group)
         for arrangement in arrangements:
             if (step := (position + 1, arrangement)) not in seen:
                 seen.add(step)
@@ -132,7 +132,7 @@ def _select_slots_with_fewest_siblings(slots: Sequence[_Slot]) -> list[_Slot]:
     return [slot for slot in slots if slot.siblings == fewest]
 
 
-def _with_another_pod(slots: Sequence[_Slot], group: PodGroup) -> list[tuple[_Slot, ...]]:
+def _list_ways_to_add_a_pod(slots: Sequence[_Slot], group: PodGroup) -> list[tuple[_Slot, ...]]:
     """Return each way to add a pod. The slots are sorted, so that equivalent ways are equal."""
     arrangements = []
     for slot in _select_slots_with_fewest_siblings(slots):

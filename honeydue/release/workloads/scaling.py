@@ -25,14 +25,14 @@ Workload = Deployment | CronJob
 
 
 @waiting_for("the cluster")
-def workloads(cluster: Cluster, labels: LabelSelector | None = None) -> list[Workload]:
+def list_workloads(cluster: Cluster, labels: LabelSelector | None = None) -> list[Workload]:
     kinds: list[Any] = [Deployment, CronJob]
     return list(chain(*map_concurrently(partial(cluster.all, labels=labels), kinds)))
 
 
 def list_service_workloads(cluster: Cluster, labels: LabelSelector | None = None) -> list[Workload]:
     """Return the services' workloads, including those that only a failed deploy has declared."""
-    return list(filter(is_a_service, workloads(cluster, labels)))
+    return list(filter(is_a_service, list_workloads(cluster, labels)))
 
 
 def scale(cluster: Cluster, workload: Workload, replicas: int, **fields: Any) -> None:

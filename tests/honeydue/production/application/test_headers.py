@@ -6,15 +6,22 @@ from typing import Any
 
 import pytest
 
-from honeydue.production.application.traefik_middlewares import NO_STORE, RETRY, chains, specs
+from honeydue.production.application.traefik_middlewares import (
+    NO_STORE,
+    RETRY,
+    collect_declarations,
+    name_chains,
+)
 from tests.support.sample import settings, with_service
 
 
 def chain_at(path: str, *entries: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the specs of the operator's middlewares on one of admin's routes."""
     given = settings(with_service("admin", middlewares=list(entries)))
-    (names,) = (names for route, names in chains(given).items() if route[1:] == (path, "admin"))
-    chain = [specs(given)[name].spec for name in names]
+    (names,) = (
+        names for route, names in name_chains(given).items() if route[1:] == (path, "admin")
+    )
+    chain = [collect_declarations(given)[name].spec for name in names]
     return [spec for spec in chain if spec not in (NO_STORE, RETRY)]
 
 

@@ -10,8 +10,8 @@ import pytest
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.config.models.settings import Settings
-from honeydue.production.application.pods import PodConfiguration, merged, pod_spec
-from honeydue.release.history.release import pod_templates
+from honeydue.production.application.pods import PodConfiguration, merge_patch, pod_spec
+from honeydue.release.history.release import hash_pod_templates
 from tests.support.recording import record
 from tests.support.sample import FOREIGN, settings, with_service
 
@@ -47,7 +47,9 @@ def removals(value: Any) -> Iterator[Any]:
 def test_every_field_is_found_by_its_kubernetes_name(name: str) -> None:
     config = patched({})
     spec = pod_spec(config.services[name], FOREIGN, PodConfiguration())
-    assert [patch for patch in removals(sent(config, name)) if merged(spec, patch) == spec] == []
+    assert [
+        patch for patch in removals(sent(config, name)) if merge_patch(spec, patch) == spec
+    ] == []
 
 
 def test_an_exec_probe_is_replaced_and_the_operators_own_keys_are_kept() -> None:
@@ -63,4 +65,4 @@ def test_an_exec_probe_is_replaced_and_the_operators_own_keys_are_kept() -> None
 def test_a_patched_probe_command_applies_and_keeps_its_stored_hash() -> None:
     config = patched({"livenessProbe": {"exec": {"command": ["alive"]}}})
     assert sent(config)["containers"][0]["livenessProbe"]["exec"] == {"command": ["alive"]}
-    assert pod_templates(config)["new"] == "62f9c5c71a"  # computed by version 3.2.0
+    assert hash_pod_templates(config)["new"] == "62f9c5c71a"  # computed by version 3.2.0

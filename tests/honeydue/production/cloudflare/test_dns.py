@@ -5,7 +5,11 @@ from __future__ import annotations
 import pytest
 
 from honeydue.config.networks import PINNED
-from honeydue.production.cloudflare.fetch_ranges import MAX_RANGES, UnusableRangesError, checked
+from honeydue.production.cloudflare.fetch_ranges import (
+    MAX_RANGES,
+    UnusableRangesError,
+    validate_ranges,
+)
 from tests.support.program import run
 
 
@@ -31,7 +35,7 @@ def test_a_record_is_deleted_before_its_server_and_survives_its_replacement() ->
 
 
 def test_reordering_ip_ranges_causes_no_diff() -> None:
-    assert checked(PINNED) == checked(list(reversed(PINNED)))
+    assert validate_ranges(PINNED) == validate_ranges(list(reversed(PINNED)))
 
 
 @pytest.mark.parametrize(
@@ -48,5 +52,5 @@ def test_ranges_that_would_close_production_or_open_it_are_refused(
     live: list[str], message: str
 ) -> None:
     with pytest.raises(UnusableRangesError) as refused:
-        checked(live)
+        validate_ranges(live)
     assert message in str(refused.value)

@@ -114,7 +114,7 @@ def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) ->
     assert "15.99 a month): pulumi config set --path 'honeydue:cluster.nodes[2].server" in shortage
     assert "cx32" not in shortage, "it ends soon"
     pricing = client().pricing()
-    assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
+    assert check_plan.compute_monthly_cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
 
 def check(

@@ -9,7 +9,7 @@ from hcloud.servers import Server
 
 from honeydue.config.networks import PINNED
 from honeydue.production.hetzner.check_plan import Project
-from honeydue.production.hetzner.firewall import rules
+from honeydue.production.hetzner.firewall import build_rules
 from tests.support import sample
 from tests.support.program import rerun, run, shows
 from tests.support.recording import Recording
@@ -36,7 +36,7 @@ def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
         ("tcp", "22"): {"2001:db8:0:1::/64"},
     }
     closed = sample.settings(sample.config("operator.sshCidrs", sample.GONE)).operator
-    assert "22" not in {rule.port for rule in rules(operator=closed, cloudflare=PINNED)}
+    assert "22" not in {rule.port for rule in build_rules(operator=closed, cloudflare=PINNED)}
 
 
 def test_server_ignores_changes_of_image_type_location_and_user_data(production: Recording) -> None:

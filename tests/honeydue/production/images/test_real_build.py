@@ -18,7 +18,7 @@ import pytest
 from honeydue.clients import registry
 from honeydue.clients.registry import Credentials
 from honeydue.production.images import tags
-from honeydue.production.images.buildx import BUILDER, dropped_arguments
+from honeydue.production.images.buildx import BUILDER, find_dropped_arguments
 from honeydue.production.images.request import READER, REQUEST, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -249,4 +249,4 @@ def test_the_builder_reports_which_arguments_reach_a_stage(
     image = Image(
         service="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"}
     )
-    assert dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])
+    assert find_dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])

@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from honeydue.clients.kubernetes.client import CLIENT_NAME
-from honeydue.production.kubernetes.admission_policy import binding, policy
+from honeydue.production.kubernetes.admission_policy import build_binding, build_policy
 from rehearsal.cluster.clients import APPLY, Api, Refused
 from tests.support.cluster_objects import VERSIONS, Object, create, images_of, manifest_of, until
 
@@ -28,7 +28,10 @@ def cron_job(image: str) -> Object:
 
 
 def enforce(api: Api) -> None:
-    for end, kind, body in (("ies", "", policy(OWN)), ("ybindings", "Binding", binding())):
+    for end, kind, body in (
+        ("ies", "", build_policy(OWN)),
+        ("ybindings", "Binding", build_binding()),
+    ):
         version = {"apiVersion": "admissionregistration.k8s.io/v1"}
         whole = {**version, "kind": f"ValidatingAdmissionPolicy{kind}", **body}
         name = f"{body['metadata']['name']}?fieldManager=pulumi-kubernetes&force=true"

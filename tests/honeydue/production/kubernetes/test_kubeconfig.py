@@ -14,8 +14,8 @@ from tests.support.recording import Recording
 def test_kubeconfig_points_at_a_healthy_manager() -> None:
     fake_cluster = FakeCluster(health={"honeydue-1": NO_RESPONSE})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
-    assert access.first_healthy(servers, fake_cluster.nodes()) == "honeydue-2"
-    assert access.first_healthy(servers, {}) == "honeydue-1", "nobody answers"
+    assert access.find_first_healthy(servers, fake_cluster.nodes()) == "honeydue-2"
+    assert access.find_first_healthy(servers, {}) == "honeydue-1", "nobody answers"
 
 
 def with_people(**people: int) -> Recording:

@@ -22,7 +22,7 @@ from honeydue.production.kubernetes import admission
 from honeydue.production.kubernetes.provider import (
     DECLARED_SPEC,
     inside,
-    never_empty,
+    refuse_empty_kubeconfig,
     remove_copies,
 )
 from honeydue.production.kubernetes.traefik_values import traefik_values
@@ -44,7 +44,7 @@ def test_another_kubeconfig_replaces_nothing_and_no_preview_hides_a_dead_cluster
 @pytest.mark.parametrize("empty", ["", " \n"])
 def test_an_empty_kubeconfig_never_becomes_the_operators_own_context(empty: str) -> None:
     with pytest.raises(pulumi.RunError, match="kubeconfig is empty"):
-        never_empty(empty)
+        refuse_empty_kubeconfig(empty)
 
 
 def test_only_temporary_copies_of_this_clusters_admin_kubeconfig_are_deleted(
@@ -146,5 +146,5 @@ def test_changed_admission_policy_gets_time_to_take_effect(
     monkeypatch.setattr(asyncio, "sleep", sleep)
     outputs = {"metadata": {"generation": generation}}
     hook = pulumi.ResourceHookArgs(urn="", id="", name="", type="", new_outputs=outputs)
-    asyncio.run(admission.settle(hook))
+    asyncio.run(admission.wait_until_effective(hook))
     assert waited == waits

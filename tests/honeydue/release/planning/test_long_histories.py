@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.config.commits import without
+from honeydue.config.commits import exclude_commits
 from honeydue.release.planning import targets
 from honeydue.release.report.summary import summarize
 from tests.support.releases import FIRST, Production, after, edited
@@ -64,4 +64,4 @@ def test_four_times_the_history_takes_at_most_four_times_the_steps(shape: str) -
 def test_commits_match_at_any_length_from_seven_digits() -> None:
     commits = ["aaaaaaa", "bbbbbbb12", "ccccccc12", "ddddddd"]
     others = ["aaaaaaa34", "bbbbbbb", "ccccccc34", "dddddd"]
-    assert without(commits, others) == {"ccccccc12", "ddddddd"}
+    assert exclude_commits(commits, others) == {"ccccccc12", "ddddddd"}
