@@ -18,7 +18,7 @@ class Expiry(NamedTuple):
     fix: str
 
 
-def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Finding]:
+def warn_of_expiries(expiries: Iterable[Expiry], now: datetime) -> Iterator[Finding]:
     """Yield a warning for each item that has expired, or will within the NOTICE period."""
     for expiry in expiries:
         left = date.fromisoformat(expiry.day) - now.date()
@@ -36,7 +36,7 @@ class Reminder(NamedTuple):
     fix: str
 
 
-def due(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
+def warn_of_due_reminders(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
     return [
         warning_about(about, symptom, cause, fix)
         for day, about, symptom, cause, fix in reminders

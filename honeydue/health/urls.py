@@ -146,7 +146,7 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
 
 
 def _judge_rejected_login(check: UrlCheck, response: UrlResponse) -> Verdict:
-    fix = f"{set_login()} && {suggest.ops('deploy --settings-only')}"
+    fix = f"{suggest_setting_the_login()} && {suggest.ops('deploy --settings-only')}"
     if response.first in (401, 403):
         seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"
         return Verdict(unchecked=seen, fix=fix)
@@ -162,7 +162,7 @@ def _read_redirect_target(response: UrlResponse) -> str:
     return quote(target, safe="/:%")[:120] or "another URL"
 
 
-def set_login() -> str:
+def suggest_setting_the_login() -> str:
     """Return the command that stores a new token."""
     return suggest.pulumi(f"config set --secret {LOGIN_HEADER}")
 

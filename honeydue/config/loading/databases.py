@@ -10,7 +10,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.config.loading.messages import key, suggest_remove_command, suggest_set_command
+from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
 from honeydue.config.models import other_databases, variables
 from honeydue.config.models.base import Error, Place
 from honeydue.config.models.database import Connection
@@ -47,7 +47,7 @@ class Use(NamedTuple):
     """True if several variables give it, so that no secret can replace the one at `place`."""
 
 
-def errors(settings: Settings) -> Iterator[Error]:
+def find_errors(settings: Settings) -> Iterator[Error]:
     """Check that no database is left without a backup by mistake."""
     if settings.database.backups:
         yield from _check_addresses_in_secrets(settings)
@@ -57,7 +57,7 @@ def errors(settings: Settings) -> Iterator[Error]:
 def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
     stack, listed = settings.stack, settings.database.others
     backed_up, undecided = (
-        other_databases.backed_up(settings),
+        other_databases.find_backed_up(settings),
         other_databases.find_undecided(settings),
     )
     for name in sorted(settings.secrets):
@@ -172,7 +172,7 @@ def list_other_databases(services: Collection[Service], settings: Settings) -> l
         if is_given and not any(
             _is_same_database(use.connection, connection) for connection in in_use
         ):
-            names.add(key(use.place))
+            names.add(format_key(use.place))
     return sorted(names)
 
 
@@ -187,7 +187,7 @@ def find_mentions(other: str, settings: Settings) -> list[str]:
         if _is_same_database(use.connection, direct) or other_databases.is_same(
             direct, use.connection
         ):
-            names.append(key(use.place))
+            names.append(format_key(use.place))
     return list(dict.fromkeys(names))
 
 

@@ -47,7 +47,7 @@ def _encode_like_go(value: object) -> str:
     return re.sub("[<>&\u2028\u2029]", lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def warnings(settings: Settings) -> Iterator[str]:
+def find_warnings(settings: Settings) -> Iterator[str]:
     """Yield a warning if the stack needs more DNS records than a free zone holds.
 
     It is only a warning, because older and paid zones hold more.

@@ -26,7 +26,7 @@ from honeydue.config.loading import (
 )
 from honeydue.config.loading.messages import suggest_remove_command
 from honeydue.config.models import services, validators
-from honeydue.config.models.alerts import SAFEGUARDS, unconfigured_warnings
+from honeydue.config.models.alerts import SAFEGUARDS, warn_if_unconfigured
 from honeydue.config.models.base import UNKNOWN, Error, Place
 from honeydue.config.models.move import RETIRED_KEYS, Move
 from honeydue.config.models.services import Service
@@ -52,7 +52,7 @@ _TOKEN: Final = "/run/secrets/kubernetes.io/serviceaccount"
 
 def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
     """Check single values. `spelled` is the stack file with every value as it was typed."""
-    yield from spelling.errors(given, spelled)
+    yield from spelling.find_errors(given, spelled)
     yield from limits.find_errors(given)
     yield from _check_name_secure(given, spelled)
     yield from _check_keys_of_move(given)
@@ -103,14 +103,14 @@ def find_in_settings(settings: Settings) -> Iterator[Error]:
     yield from plaintext_mistakes.find_errors(settings)
     yield from reference_mistakes.find_errors(settings)
     yield from _check_safeguards(settings)
-    yield from databases.errors(settings)
+    yield from databases.find_errors(settings)
     for service in settings.services.values():
         yield from _check_service(service)
         yield from _check_allow_lists(service)
 
 
 def _check_safeguards(settings: Settings) -> Iterator[Error]:
-    for problem in unconfigured_warnings(settings.config):
+    for problem in warn_if_unconfigured(settings.config):
         place = short_name(SAFEGUARDS[problem.about][0]).split(".")
         yield Error(tuple(place), f"is not set, so {problem.cause}", problem.fix)
 

@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Iterator
 
 from honeydue.config.changes import short_name
-from honeydue.config.loading.messages import key, suggest_remove_command, suggest_set_command
+from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
 from honeydue.config.loading.plaintext import is_secret
 from honeydue.config.models.base import Error, Place
 from honeydue.config.models.service_config import ALL
@@ -42,7 +42,7 @@ def _is_listed_as_public(text: GivenText, settings: Settings) -> bool:
     entries = {text.name}
     for length in range(2, len(text.place) + 1):
         place = text.place[:length]
-        entries |= {short_name(key(place)), ".".join(map(str, place))}
+        entries |= {short_name(format_key(place)), ".".join(map(str, place))}
     return any(short_name(entry) in entries for entry in settings.public)
 
 
@@ -52,7 +52,7 @@ def _choose_public_entry(text: GivenText) -> str:
         return text.name
     is_a_list_item = isinstance(text.place[-1], int)
     place = text.place[:-1] if is_a_list_item else text.place
-    return short_name(key(place))
+    return short_name(format_key(place))
 
 
 def _advise_listing(text: GivenText, settings: Settings, *, is_alone: bool) -> str:

@@ -6,7 +6,7 @@ from typing import Final
 
 from honeydue.config.changes import Config, leaves, leaves_of_file
 from honeydue.config.loading.messages import QUOTE, locate
-from honeydue.config.loading.yaml_tree import NUMBER, CutOff, Plain, resolved
+from honeydue.config.loading.yaml_tree import NUMBER, CutOff, Plain, resolve_scalars
 from honeydue.config.models.base import MAY_BE_OFF, Error, Place, as_text, names_in
 
 _DATE_OF_GO: Final = r"\d{4}-\d\d-\d\d [\d:.]+ [+-]\d{4} \S+"
@@ -17,7 +17,7 @@ _NO_STRING: Final = (
 )
 
 
-def errors(given: Config, spelled: Config) -> Iterator[Error]:
+def find_errors(given: Config, spelled: Config) -> Iterator[Error]:
     """Compare the values with the file.
 
     They may also differ because `ops deploy` has set another commit, so only a difference that
@@ -33,7 +33,7 @@ def errors(given: Config, spelled: Config) -> Iterator[Error]:
         elif isinstance(typed, CutOff) and _is_a_variable(place):
             cause = "ends before its #, which begins a comment"
             yield Error(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
-        elif isinstance(resolved(typed), int | float) and _is_a_variable(place):
+        elif isinstance(resolve_scalars(typed), int | float) and _is_a_variable(place):
             yield Error(place, _NO_STRING, f"check that it is the value you meant, and {QUOTE}")
         elif isinstance(typed, str) and typed != as_text(value) and _is_text(place):
             yield from _compare_with_typed(place, typed, value)

@@ -157,12 +157,12 @@ def _build_error(problem: str, event: Any) -> yaml.YAMLError:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
 
 
-def resolved(data: Any) -> Any:
+def resolve_scalars(data: Any) -> Any:
     """Return a node's data with the numbers, booleans and nulls that Pulumi reads in it."""
     if isinstance(data, dict):
-        return {str(key): resolved(item) for key, item in data.items()}
+        return {str(key): resolve_scalars(item) for key, item in data.items()}
     if isinstance(data, list):
-        return [resolved(item) for item in data]
+        return [resolve_scalars(item) for item in data]
     if not isinstance(data, Plain):
         return data
     if data in ("", "~", "null", "Null", "NULL") or data.startswith("#"):

@@ -39,7 +39,7 @@ def find_workers(declared: Services) -> Graph:
     return {name: needed for name, needed in needs.items() if central.isdisjoint(needed)}
 
 
-def cyclic_calls(job: Service, declared: Services) -> list[str]:
+def find_cyclic_calls(job: Service, declared: Services) -> list[str]:
     """Return the services that a `preDeploy` Job calls, but that must wait for it to finish."""
     graph = _map_direct_needs(declared)
     return [name for name in job.calls if job.name in _find_reachable(graph, name)]

@@ -21,7 +21,7 @@ class Address(NamedTuple):
         return Address(host.lower(), port, name)
 
 
-def backed_up(settings: Settings) -> dict[str, Connection]:
+def find_backed_up(settings: Settings) -> dict[str, Connection]:
     """Return the direct connections by secret. After a rollback, a listed one may be missing."""
     if not (settings.database.backups and "host" in settings.connection):  # checks.py reports it.
         return {}
@@ -38,7 +38,7 @@ def backed_up(settings: Settings) -> dict[str, Connection]:
 
 def connection(settings: Settings, other: str) -> Connection:
     """Return the direct connection to a backed up database, or for "" to the main one."""
-    known = {"": settings.direct_connection, **backed_up(settings)}
+    known = {"": settings.direct_connection, **find_backed_up(settings)}
     if other not in known:
         what = f"{other} is not a secret with the URL of a database that is backed up"
         raise OpsError(what, "docs/database.md#other-databases")
@@ -57,7 +57,7 @@ def find_in_secrets(settings: Settings) -> dict[str, list[Connection]]:
 
 def find_decided(settings: Settings) -> set[Address]:
     """Return the addresses of the other databases that are backed up or excluded."""
-    found = list(backed_up(settings).values())
+    found = list(find_backed_up(settings).values())
     for name, connections in find_in_secrets(settings).items():
         if settings.database.others.get(name) is False:
             found += connections
@@ -77,12 +77,12 @@ def find_undecided(settings: Settings) -> list[str]:
     ]
 
 
-def unlisted(settings: Settings) -> list[str]:
+def find_unlisted(settings: Settings) -> list[str]:
     """Return the secrets that need an entry in honeydue:database.others."""
     return [name for name in find_undecided(settings) if name not in settings.database.others]
 
 
-def missing(settings: Settings) -> list[str]:
+def find_missing_secrets(settings: Settings) -> list[str]:
     """Return the secrets that should be backed up, but that this release does not have."""
     if not settings.database.backups:
         return []

@@ -124,7 +124,7 @@ def _list_serving_templates(
         return []
     ready = [
         replica_set
-        for replica_set in rollout.serving(live, replica_sets)
+        for replica_set in rollout.select_serving_sets(live, replica_sets)
         if isinstance(replica_set, ReplicaSet) and replicas_of(replica_set)
     ]
     if is_in_canary(live):

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import yaml
 
-from honeydue.config.loading.yaml_tree import Plain, YamlNode, parse, resolved
+from honeydue.config.loading.yaml_tree import Plain, YamlNode, parse, resolve_scalars
 
 _BETWEEN_ENTRIES: Final = re.compile(r"(\s|#.*|[&!]\S*)*")  # An anchor may precede the first.
 _COMMENT: Final = re.compile(r"(?:[ \t]+[&|>]\S*)*[ \t]+(#.*)")
@@ -176,7 +176,7 @@ class _Editor:
 
 
 def _normalize_data(data: Any) -> str:
-    return json.dumps(resolved(data), sort_keys=True)  # To Python, 1 would equal True.
+    return json.dumps(resolve_scalars(data), sort_keys=True)  # To Python, 1 would equal True.
 
 
 def _format_block(data: Any, indent: int) -> str:
@@ -203,7 +203,7 @@ def _format_flow(data: Any) -> str:
         return "[" + ", ".join(map(_format_flow, data)) + "]"
     if isinstance(data, Plain) and re.fullmatch(r"[\w.+-]*[\w.]([\w.+: -]*\w)?", data):
         return data
-    if isinstance(text := resolved(data), str):
+    if isinstance(text := resolve_scalars(data), str):
         return yaml.safe_dump(text, default_style='"', allow_unicode=True, width=10**9).strip()
     return json.dumps(text)
 
@@ -213,5 +213,5 @@ def _format_pair(key: str, data: Any) -> str:
 
 
 def _format_key(key: str) -> str:
-    is_safe = re.fullmatch(r"[A-Za-z_/]([\w./:-]*\w)?", key) and resolved(Plain(key)) == key
+    is_safe = re.fullmatch(r"[A-Za-z_/]([\w./:-]*\w)?", key) and resolve_scalars(Plain(key)) == key
     return key if is_safe else _format_flow(str(key))

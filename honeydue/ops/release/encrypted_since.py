@@ -64,4 +64,4 @@ def with_release(file: Config, release: Config, history: History) -> dict[str, A
             old, new = value(release, listing) or [], value(file, listing)
             if new and old != ALL:
                 kept[listing] = new if new == ALL else list(dict.fromkeys([*new, *old]))
-    return changes.applied(release_settings.with_release(file, release), kept)
+    return changes.apply_change(release_settings.with_release(file, release), kept)

@@ -8,7 +8,7 @@ from honeydue import suggest
 from honeydue.clients.kubernetes.objects import in_app_namespace
 from honeydue.config.changes import is_site_stopped
 from honeydue.health.findings import Finding, Kind
-from honeydue.health.pods import stopped_service
+from honeydue.health.pods import find_stopped_service
 from honeydue.health.redis import REDIS_STANDBY
 from honeydue.ops.status.readings import Line, Readings
 from honeydue.release.drift.detection import Drift
@@ -20,7 +20,7 @@ def check_stopped_services(readings: Readings) -> Iterator[Line]:
     """Report the services without replicas, unless they are already reported as drift."""
     explained = {REDIS_STANDBY, *(drift.name for drift in _drifts_to_report(readings))}
     for deployment in filter(in_app_namespace, readings.objects.deployments):
-        problem = stopped_service(deployment.to_dict())
+        problem = find_stopped_service(deployment.to_dict())
         if problem and problem.about not in explained:
             yield replace(problem, fix="", kind=Kind.DRIFT)
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.log_lines import last_log_lines, masking
+from honeydue.clients.kubernetes.log_lines import last_log_lines, make_cluster_mask
 from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
 from honeydue.diagnostics.diagnosis import diagnose, is_one_off
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.health.pods import TRAEFIK, crash_warnings, is_unavailable, resource_warnings
 from honeydue.health.redis import REDIS_STANDBY
-from honeydue.local.durations import ago
+from honeydue.local.durations import format_time_ago
 from honeydue.ops.status.readings import Line, Readings
 
 
@@ -19,7 +19,7 @@ def check_one_offs(readings: Readings) -> Iterator[Line]:
     for pod in filter(is_one_off, readings.objects.pods):
         if status_of(pod).phase in ("Pending", "Running"):
             began = created(pod)
-            yield Fact("in progress", f"the pod {name_of(pod)}, started {ago(began)}")
+            yield Fact("in progress", f"the pod {name_of(pod)}, started {format_time_ago(began)}")
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "it may have been abandoned, and it prevents its node from being drained"
                 fix = suggest.kubectl(f"delete pod {name_of(pod)}")
@@ -32,7 +32,7 @@ def check(readings: Readings) -> Iterator[Line]:
     findings += _report_unavailable(readings, explained)
     if not findings:
         return
-    mask = masking(readings.api)
+    mask = make_cluster_mask(readings.api)
     for finding in findings:
         log: tuple[str, ...] = ()
         if finding.critical and finding.pods:

@@ -9,13 +9,13 @@ from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import classify_secrecy, encrypted_settings
 from honeydue.errors import OpsError
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
-from honeydue.local.durations import ago
+from honeydue.local.durations import format_time_ago
 from honeydue.ops.pulumi.backend import UpdateSummary
 from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.ops.vendors import images
 from honeydue.release.history.origin import Origin
 from honeydue.release.history.revision import Revision
-from honeydue.release.planning.dangers import missed_changes
+from honeydue.release.planning.dangers import find_missed_changes
 from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
 
@@ -30,7 +30,7 @@ def check_taints(readings: Readings) -> Iterator[Line]:
 def check(readings: Readings) -> Iterator[Line]:
     history = readings.history
     if deployed := history.deployed:
-        age = ago(datetime.fromisoformat(deployed.time))
+        age = format_time_ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
         if deployed.action == "rollback":
             releases = suggest.ops("releases")
@@ -84,7 +84,7 @@ def check_stack_file(readings: Readings) -> Iterator[Line]:
     history, stack = readings.history, readings.stack
     if not history.deployed_release:
         return
-    file = changes.applied(stack.settings.decrypted(), {changes.IMAGES: None})
+    file = changes.apply_change(stack.settings.decrypted(), {changes.IMAGES: None})
     if not (change := changes.difference(history.config, file)):
         return
     paths, encrypted = [], encrypted_settings(stack.settings.written())
@@ -96,17 +96,20 @@ def check_stack_file(readings: Readings) -> Iterator[Line]:
     if len(paths) > 5:
         cause += " …"
     fix = f"to review the changes: {suggest.pulumi('preview')}"
-    if missed := list(missed_changes(history, file, Origin.of(stack.folder))):
+    if missed := list(find_missed_changes(history, file, Origin.of(stack.folder))):
         revision, _ = missed[0]
         cause += f", and revert revision {revision.number} by {revision.user}"
         fix = suggest.git_pull()
     yield warning_about(
-        stack.settings.file.name, f"differs from {stacks.title(stack.name).lower()}", cause, fix
+        stack.settings.file.name,
+        f"differs from {stacks.format_title(stack.name).lower()}",
+        cause,
+        fix,
     )
 
 
 def check_plaintext_secrets(readings: Readings) -> Iterator[Line]:
-    for error in parsing.encryption_errors(readings.stack.settings.written()):
+    for error in parsing.find_encryption_errors(readings.stack.settings.written()):
         problem = messages.explain(error, readings.stack.name)
         yield warning_about(problem.setting, "do not commit", f"it {problem.cause}", problem.fix)
 

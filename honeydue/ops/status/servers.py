@@ -9,15 +9,15 @@ from honeydue.clients.kubernetes.objects import name_of
 from honeydue.clients.pulumi.state import Type
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError
-from honeydue.health.expiry import expiring, k3s_expiry
+from honeydue.health.expiry import k3s_expiry, warn_of_expiries
 from honeydue.health.findings import Finding, Kind, warning_about
 from honeydue.health.nodes import node_warnings
 from honeydue.health.pods import TRAEFIK
-from honeydue.local.durations import ago
+from honeydue.local.durations import format_time_ago
 from honeydue.ops.cluster import survey
 from honeydue.ops.status.readings import Line, Readings, Source, unreachable
 from honeydue.ops.vendors import firewall
-from honeydue.production.alerts.expiries import expiries
+from honeydue.production.alerts.expiries import list_expiries
 
 
 def report_unreachable_sources(readings: Readings) -> Iterator[Line]:
@@ -30,7 +30,7 @@ def report_unreachable_sources(readings: Readings) -> Iterator[Line]:
 def check(readings: Readings) -> Iterator[Line]:
     if not readings.has_state:
         return
-    found = list(survey.findings(readings.stack, readings.survey))
+    found = list(survey.report_nodes(readings.stack, readings.survey))
     yield from found
     if not found and (error := readings.errors.get(Source.CLUSTER)):
         yield _explain_unreachable_cluster(readings, error)
@@ -65,7 +65,7 @@ def check_maintenance(readings: Readings) -> Iterator[Line]:
     if error := readings.forged:
         yield warning_about("ConfigMap node-maintenance", "invalid", error.what, error.fix)
     if plan and not readings.is_in_maintenance:
-        cause = f"it started {ago(plan.began)} and has not finished"
+        cause = f"it started {format_time_ago(plan.began)} and has not finished"
         fix = suggest.ops(f"nodes {plan.command}")
         yield Finding(f"`nodes {plan.command}`", "unfinished", cause, fix, kind=Kind.NODE)
 
@@ -88,9 +88,9 @@ def check_warnings_and_expiries(readings: Readings) -> list[Finding]:
         for name, text in readings.stack.outputs().items()
         if name.startswith("kubeconfig-")
     }
-    dates = list(expiries(readings.history.config, kubeconfigs, suggest.Shell.current()))
+    dates = list(list_expiries(readings.history.config, kubeconfigs, suggest.Shell.current()))
     dates += k3s_expiry(nodes, SUPPORTED_UNTIL)
-    return [*node_warnings(nodes, events, now), *expiring(dates, now)]
+    return [*node_warnings(nodes, events, now), *warn_of_expiries(dates, now)]
 
 
 def check_traefik(readings: Readings) -> Iterator[Line]:

@@ -65,7 +65,7 @@ def _report_failing_service(
 ) -> Iterator[Finding]:
     pods = active_pods(readings.objects.pods, name)
     served = traffic.served_by(pods, logged)
-    if not (problem := requests.problem(name, served)):
+    if not (problem := requests.find_problem(name, served)):
         return
     finding = replace(problem, message="; ".join(describe_endpoints(readings.api, served)))
     if problem.critical:

@@ -37,7 +37,7 @@ def check(readings: Readings) -> Iterator[Line]:
 
 def _services_as_written(stack: str, config: Config) -> Services:
     """Return the services as they would be without `honeydue:stopped`."""
-    return read_services(stack, changes.applied(config, {STOPPED: None}))
+    return read_services(stack, changes.apply_change(config, {STOPPED: None}))
 
 
 def _stopped_with_the_site(oldest_first: Sequence[Services]) -> list[str]:

@@ -34,7 +34,7 @@ def revision_annotation(
     previous: State, name: str, spec_hash: pulumi.Input[str], revision: int | None
 ) -> Mapping[str, pulumi.Input[str]]:
     """Return a workload's `CHANGED_BY`. `revision` is None if this run deploys no release."""
-    old = declared_metadata(previous, name).get("annotations", {})
+    old = read_declared_metadata(previous, name).get("annotations", {})
     if revision is None:
         return {CHANGED_BY: old[CHANGED_BY]} if CHANGED_BY in old else {}
 
@@ -46,7 +46,7 @@ def revision_annotation(
     return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(choose_revision)}
 
 
-def declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
+def read_declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
     """Return a workload's metadata from Pulumi's state before this run. Empty if it is new."""
     workloads = [*previous.of_type(Type.DEPLOYMENT), *previous.of_type(Type.CRON_JOB)]
     return next((item["metadata"] for item in workloads if name_in(item) == name), {})

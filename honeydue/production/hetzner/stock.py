@@ -32,7 +32,7 @@ class Offer(NamedTuple):
     size: str
 
 
-def placements(cluster: ClusterSettings, names: Collection[str]) -> dict[str, Placement]:
+def map_placements(cluster: ClusterSettings, names: Collection[str]) -> dict[str, Placement]:
     """Return the server type and the location of each of these nodes, by name."""
     return {
         node.name: Placement(cluster.server_type_of(node), cluster.location_of(node))
@@ -41,28 +41,28 @@ def placements(cluster: ClusterSettings, names: Collection[str]) -> dict[str, Pl
     }
 
 
-def orders(cluster: ClusterSettings, names: Collection[str]) -> dict[Placement, list[str]]:
+def group_orders(cluster: ClusterSettings, names: Collection[str]) -> dict[Placement, list[str]]:
     """Group these nodes by their server type and location."""
     groups: dict[Placement, list[str]] = {}
-    for name, placement in placements(cluster, names).items():
+    for name, placement in map_placements(cluster, names).items():
         groups.setdefault(placement, []).append(name)
     return groups
 
 
-def sold_out(
+def find_sold_out(
     cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
 ) -> Iterator[OpsError]:
     """Report the nodes whose type is unavailable now. Raise NodeError if it is never sold there."""
-    stock = availability(types)
-    for placement, nodes in orders(cluster, names).items():
-        fix = how_to_order_another(cluster, nodes, types, listed=listed)
+    stock = read_availability(types)
+    for placement, nodes in group_orders(cluster, names).items():
+        fix = advise_ordering_another(cluster, nodes, types, listed=listed)
         if placement not in stock:
             raise NodeError(f"Hetzner does not offer {placement}", fix)
         if not stock[placement]:
             yield OpsError(f"{placement} is listed as unavailable for {', '.join(nodes)}", fix)
 
 
-def how_to_order_another(
+def advise_ordering_another(
     cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
 ) -> str:
     """Return a fix that lists the alternatives to one order, with the commands that select them.
@@ -70,7 +70,7 @@ def how_to_order_another(
     `listed` is False if the stack file relies on the default nodes. Pulumi can set a field only in
     an existing list, so the commands then write that list first.
     """
-    (wanted,) = orders(cluster, names)
+    (wanted,) = group_orders(cluster, names)
     lines = []
     all_use_the_default = all(node.name in names and not node.server_type for node in cluster.nodes)
     for offer in find_alternatives(wanted, types):
@@ -93,7 +93,7 @@ def how_to_order_another(
         if location != wanted.location:
             about += ", new addresses"
         lines.append(f"{offer.placement} ({about}): {' && '.join(commands)}")
-    sold_in = sorted({placement.location for placement in availability(types)})
+    sold_in = sorted({placement.location for placement in read_availability(types)})
     if not lines and wanted.location not in sold_in:
         return (
             f"Hetzner sells no server type in {wanted.location}, so choose another location for "
@@ -104,7 +104,7 @@ def how_to_order_another(
     return NEXT_LINE.join(["to order another, set one of these, and rerun the command:", *lines])
 
 
-def availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
+def read_availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
     """Return Hetzner's hint about its stock. An order can succeed or fail regardless."""
     available = {}
     for kind in types:

@@ -13,7 +13,7 @@ def name_group(person: str, public_key: str) -> str:
     return f"honeydue:{person}:{hashlib.sha256(public_key.encode()).hexdigest()[:16]}"
 
 
-def kubeconfig(
+def render_kubeconfig(
     *,
     servers: Mapping[str, str],
     current: str = "",

@@ -36,7 +36,7 @@ def find_deploy_dangers(diff: Diff) -> Iterator[Danger]:
         yield Danger(DangerKind.REMOVED_SAFEGUARD, _describe_the_end(name), Step(keep))
 
 
-def warnings(plan: Plan) -> Iterator[tuple[str, str]]:
+def warn_of_ended_backups(plan: Plan) -> Iterator[tuple[str, str]]:
     """Yield the summary's lines about the backups that end, unless that is a danger."""
     if not plan.history.deployed:
         return
@@ -59,7 +59,7 @@ def _find_ended_backups(diff: Diff, before: Revision) -> list[str]:
         return []
     if not (old := _parse_if_valid(diff.settings.stack, config)):
         return []
-    backed_up, remaining = map(other_databases.backed_up, (old, diff.settings))
+    backed_up, remaining = map(other_databases.find_backed_up, (old, diff.settings))
     covered = set(map(Address.of, [diff.settings.direct_connection, *remaining.values()]))
     added = [remaining[name] for name in remaining.keys() - backed_up.keys()]
     ended = []
@@ -93,7 +93,7 @@ def _is_the_application(service: Service) -> bool:
     return bool(service.build and not service.build.path) and service.secrets == ALL
 
 
-def kept_data(plan: Plan, target: Revision) -> Iterator[tuple[str, str]]:
+def describe_kept_data(plan: Plan, target: Revision) -> Iterator[tuple[str, str]]:
     """Yield the summary's lines about other databases that may have migrated since `target`.
 
     A switch replaces only the main database, so these lines apply to it too.

@@ -26,15 +26,15 @@ def check(plan: Plan) -> None:
     changed = changes.difference(plan.history.infrastructure, settings.config)
 
     is_new_login = "docker:registryAuth" in changed
-    if is_new_login and _is_rejected(READING_TOKEN, registry.may(reader, "", "read")):
+    if is_new_login and _is_rejected(READING_TOKEN, registry.has_permission(reader, "", "read")):
         raise _explain_rejection(reader, READING_TOKEN, "pull images")
 
-    built = services.built(settings.services)
+    built = services.select_built(settings.services)
     is_new_writer = is_new_login or any(path.startswith("honeydue:registry") for path in changed)
     if is_new_writer and settings.registry and built:
         writer = replace(registry.push_credentials(settings), timeout=OPTIONAL_SECONDS)
         image = f"{settings.image_prefix}-{built[0].name}".removeprefix(f"{writer.server}/")
-        if _is_rejected(WRITING_TOKEN, registry.may(writer, image, "write")):
+        if _is_rejected(WRITING_TOKEN, registry.has_permission(writer, image, "write")):
             error = _explain_rejection(writer, WRITING_TOKEN, f"push {image}")
             if not plan.replaces_lost_servers:
                 raise error

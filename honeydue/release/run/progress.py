@@ -7,7 +7,7 @@ import pulumi
 from honeydue.local.waiting import Report
 
 
-def progress() -> Report:
+def make_progress_reporter() -> Report:
     """Return a function that shows a line of progress, unless it repeats the previous one.
 
     That function raises if Pulumi has exited, which stops the deploy. So a step must call it often.

@@ -27,7 +27,9 @@ ROOT: Final = "/"
 """The folder of a file that `assets` cannot cover, because the pages are there too."""
 
 
-def folders_outside_assets(declared: Services, urls: Iterable[str]) -> dict[str, tuple[str, ...]]:
+def find_folders_outside_assets(
+    declared: Services, urls: Iterable[str]
+) -> dict[str, tuple[str, ...]]:
     """Return the folders of these files that each service should add to its `assets`."""
     folders: dict[str, set[str]] = {}
     for url in map(httpx.URL, urls):

@@ -11,7 +11,7 @@ import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients.registry import Credentials, RegistryError, may, pull_failure
+from honeydue.clients.registry import Credentials, RegistryError, find_pull_failure, has_permission
 from honeydue.config.operation import Rebuild
 from honeydue.errors import OpsError
 from honeydue.release.history.store import STASH
@@ -45,7 +45,7 @@ def log_in(
     network.apps = {"registry.test": registry, "login.test": Request.application(token_server)}
     network.apps["elsewhere.test"] = network.apps["login.test"]
     network.install(monkeypatch)
-    return may(CREDENTIALS, "admin/api", "read")
+    return has_permission(CREDENTIALS, "admin/api", "read")
 
 
 @pytest.mark.parametrize(
@@ -207,7 +207,7 @@ def test_a_registry_that_allows_one_request_a_second_is_waited_for(
 
     monkeypatch.setattr("time.sleep", waits.append)
     serve(monkeypatch, registry)
-    assert pull_failure("registry.test/library/redis@sha256:1", None) == ""
+    assert find_pull_failure("registry.test/library/redis@sha256:1", None) == ""
 
 
 @pytest.mark.parametrize(("headers", "most"), [({}, 10), ({"Retry-After": "21600"}, 0)])
@@ -217,5 +217,5 @@ def test_a_lasting_rate_limit_is_reported_within_the_timeout(
     waits: list[float] = []
     monkeypatch.setattr("time.sleep", waits.append)
     serve(monkeypatch, lambda _: Response(status=429, headers=headers))
-    assert "HTTP 429" in pull_failure("registry.test/library/redis@sha256:1", None)
+    assert "HTTP 429" in find_pull_failure("registry.test/library/redis@sha256:1", None)
     assert sum(waits) <= most

@@ -23,8 +23,8 @@ from honeydue.clients.registry import (
     Credentials,
     RegistryError,
     UnsupportedError,
-    may,
-    pull_failure,
+    find_pull_failure,
+    has_permission,
 )
 from honeydue.release.run.pruning import prune_repository
 from rehearsal.clouds.http import Listener
@@ -116,7 +116,10 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
     rights = {"pushes": (True, True), "pulls": (True, False), "wrong": (False, False)}
     for token, expected in {**rights, "outage": (None, None)}.items():
         credentials = replace(WRITER, token=token)
-        assert (may(credentials, IMAGE, "read"), may(credentials, IMAGE, "write")) == expected
+        assert (
+            has_permission(credentials, IMAGE, "read"),
+            has_permission(credentials, IMAGE, "write"),
+        ) == expected
     images = [push(url, tag) for tag in ("aaaaaaa", "bbbbbbb", "ccccccc", "by-hand")]
     unused = {image.rpartition("@")[2] for image in images if image != images[2]}
     prune_repository(WRITER, IMAGE, {"aaaaaaa", "ccccccc"}, unused)
@@ -129,11 +132,13 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
 def test_a_public_image_is_looked_up_without_another_registrys_token(url: str) -> None:
     image = push(url, "1.0").replace("@", ":1.0@")
     other = Credentials("gitea.acme.dev", "acme", "rejected")
-    assert pull_failure(image, other) == ""
-    assert pull_failure(image.partition("/")[2], other) == ""  # Docker Hub names omit the host.
-    assert "does not have" in pull_failure(image[:-64] + "0" * 64, other)
-    assert "denies" in pull_failure(image.replace("notes-web", "private"), other)
-    assert "denies" in pull_failure(image, replace(other, server=WRITER.server))
+    assert find_pull_failure(image, other) == ""
+    assert (
+        find_pull_failure(image.partition("/")[2], other) == ""
+    )  # Docker Hub names omit the host.
+    assert "does not have" in find_pull_failure(image[:-64] + "0" * 64, other)
+    assert "denies" in find_pull_failure(image.replace("notes-web", "private"), other)
+    assert "denies" in find_pull_failure(image, replace(other, server=WRITER.server))
 
 
 @pytest.mark.parametrize("deletes", [False])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.clients.kubernetes.lock import current
+from honeydue.clients.kubernetes.lock import read_holder
 from honeydue.ops.pulumi.stack import Stack
 from tests.support.fake_production import HOST, LOCKED, NODES, FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -113,7 +113,7 @@ def test_an_up_that_begins_at_the_prompt_stops_the_command(prod: FakeProduction)
     assert prod.ops("nodes restart", typed=["y"], meanwhile=lambda: begin_a_plain_up(prod)) == 1
 
     assert "modified since the plan was shown" in prod.output
-    assert (prod.events, current(prod.cluster)) == ([], None)
+    assert (prod.events, read_holder(prod.cluster)) == ([], None)
 
 
 def test_a_command_that_begins_at_the_prompt_stops_an_erasure(prod: FakeProduction) -> None:
@@ -168,7 +168,7 @@ def test_only_the_change_holds_the_lock_and_ignores_a_hang_up(prod: FakeProducti
 
     def look() -> None:
         is_ignored = signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
-        seen.append((bool(current(prod.cluster)), is_ignored))
+        seen.append((bool(read_holder(prod.cluster)), is_ignored))
 
     prod.pulumi.after_an_import = look  # A rebuild imports the state before Pulumi runs.
     assert prod.ops("rebuild", typed=["y"], meanwhile=look) == 0

@@ -6,8 +6,8 @@ from typing import Final
 
 import pytest
 
-from honeydue.config.loading.messages import fields
-from honeydue.config.loading.parsing import encryption_errors
+from honeydue.config.loading.messages import list_fields
+from honeydue.config.loading.parsing import find_encryption_errors
 from honeydue.config.loading.secrecy import encrypted_settings
 from honeydue.config.models.settings import Settings
 from honeydue.release.report.summary import describe_changes
@@ -53,7 +53,7 @@ def lines(path: str, old: object, new: object, written: dict[str, object]) -> st
 
 
 def test_every_encrypted_setting_is_either_refused_or_summarized_without_its_value() -> None:
-    for place in fields(Settings):
+    for place in list_fields(Settings):
         path = ".".join(map(str, place))
         path = path if ":" in path else f"honeydue:{path}"
         written = with_settings({}, {path: secure("planted")})
@@ -61,7 +61,7 @@ def test_every_encrypted_setting_is_either_refused_or_summarized_without_its_val
         section = path.partition(".")[0]
         whole = with_settings({}, {path: "planted"})[section]
         assert "planted" not in lines(section, None, whole, written)
-        assert "planted" not in str(list(encryption_errors(written)))
+        assert "planted" not in str(list(find_encryption_errors(written)))
 
 
 def test_only_an_encrypted_setting_is_labelled_as_a_secret() -> None:

@@ -137,4 +137,4 @@ def test_an_undone_rollout_is_still_drift_after_a_refresh(
 def test_without_a_refresh_each_manifest_is_compared_as_it_is_in_the_state() -> None:
     for item in declared():
         if item.type.startswith("kubernetes:"):
-            assert detection.before_any_refresh(item.inputs) == item.inputs
+            assert detection.restore_declared_spec(item.inputs) == item.inputs

@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from honeydue.clients.kubernetes.log_lines import plain
+from honeydue.clients.kubernetes.log_lines import remove_colors
 from honeydue.ops import terminal
 from honeydue.ops.terminal import aligned
 
@@ -68,7 +68,7 @@ def on_a_terminal(program: str) -> str:
             while more := os.read(ours, 4096):
                 output += more
     os.close(ours)
-    return plain(output.decode())
+    return remove_colors(output.decode())
 
 
 def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> None:

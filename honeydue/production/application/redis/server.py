@@ -20,7 +20,7 @@ from honeydue.production.application.redis.manifests import (
     redis_files,
     redis_service,
 )
-from honeydue.production.kubernetes.manifests import encoded, metadata, name_of
+from honeydue.production.kubernetes.manifests import encode_base64, metadata, name_of
 from honeydue.production.kubernetes.namespace import Namespace
 from honeydue.production.stages import Stage
 
@@ -62,14 +62,14 @@ class Redis(pulumi.ComponentResource):
         )
         # This hash needs no HMAC key: a password of 40 random characters cannot be guessed from ten
         # hex digits.
-        digest = password.apply(lambda text: content_hash({"password": encoded(text)}))
+        digest = password.apply(lambda text: content_hash({"password": encode_base64(text)}))
         secret_name = pulumi.Output.unsecret(pulumi.Output.concat("honeydue-redis-", digest))
         secret = core.Secret(
             f"{name}-secret",
             metadata=metadata(secret_name, namespace.namespace, REDIS.name),
             immutable=True,
             type="Opaque",
-            data={"password": password.apply(encoded)},
+            data={"password": password.apply(encode_base64)},
             opts=child,
         )
         discovery = [

@@ -9,7 +9,7 @@ import pytest
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import Secret
 
-from honeydue.clients.kubernetes.log_lines import masking, sanitize
+from honeydue.clients.kubernetes.log_lines import make_cluster_mask, sanitize
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ from honeydue.clients.kubernetes.log_lines import masking, sanitize
 def test_a_secret_is_masked_as_loggers_escape_it(written: str) -> None:
     data = {"PASSWORD": base64.b64encode('Xy&9< "ä/+w'.encode()).decode()}
     secret = Secret(metadata=ObjectMeta(name="api"), data=data)
-    mask = masking(mock.Mock(all=lambda _: [secret]))
+    mask = make_cluster_mask(mock.Mock(all=lambda _: [secret]))
     assert mask(f"password={written} failed") == "password=[secret] failed"
 
 

@@ -10,7 +10,7 @@ from typing import Any, cast
 import pytest
 from pulumi import automation
 
-from honeydue.clients.kubernetes.lock import current
+from honeydue.clients.kubernetes.lock import read_holder
 from honeydue.ops import frame
 from honeydue.ops.cluster.lock import acquire_lock
 from honeydue.ops.pulumi.failures import LockedError
@@ -24,7 +24,7 @@ from tests.support.releases import started
 def test_lock_of_a_dead_process_is_ignored(prod: FakeProduction) -> None:
     prod.hold_lock(machine=socket.gethostname(), process=4194305)  # No process has that ID.
     assert prod.ops("nodes upgrade --yes") == 0
-    assert current(prod.cluster) is None
+    assert read_holder(prod.cluster) is None
 
 
 def test_a_deploy_removes_the_lock_of_a_killed_update_only_with_break_lock(
@@ -65,7 +65,7 @@ def test_break_lock_removes_both_locks(prod: FakeProduction) -> None:
     prod.hold_lock()
     prod.pulumi.lock = "anna@laptop (pid 1)"
     assert prod.ops("rollback --yes --break-lock") == 0
-    assert (prod.pulumi.lock, current(prod.cluster)) == ("", None)
+    assert (prod.pulumi.lock, read_holder(prod.cluster)) == ("", None)
 
 
 def test_an_update_that_was_refused_by_a_lock_cancels_nothing_and_rolls_nothing_back(
@@ -99,7 +99,7 @@ def test_cluster_lock_acquired_during_the_prompt_is_not_broken(prod: FakeProduct
 
     assert "deploy, by ben on laptop" in prod.output
     assert "--break-lock" in prod.output
-    assert "ben" in str(current(prod.cluster))
+    assert "ben" in str(read_holder(prod.cluster))
 
 
 @pytest.mark.gate
@@ -129,7 +129,7 @@ def test_break_lock_removes_the_lock_file_of_the_real_pulumi(production: Product
 
 def test_a_forged_lock_is_read(prod: FakeProduction) -> None:
     prod.hold_lock(process=1e999)
-    assert "an unknown command" in str(current(prod.cluster))
+    assert "an unknown command" in str(read_holder(prod.cluster))
 
 
 def test_a_command_whose_lock_was_broken_does_not_release_the_next_one(
@@ -137,7 +137,7 @@ def test_a_command_whose_lock_was_broken_does_not_release_the_next_one(
 ) -> None:
     with acquire_lock(prod.stack, "deploy"):
         prod.hold_lock(user="ben")
-    assert "ben" in str(current(prod.cluster))
+    assert "ben" in str(read_holder(prod.cluster))
 
 
 def test_the_lock_of_a_process_that_runs_on_this_machine_is_not_offered_for_breaking(
@@ -158,4 +158,4 @@ def test_locks_of_another_machine_are_broken_only_if_the_operator_confirms_the_k
 ) -> None:
     prod.hold_lock()
     prod.ops("restart api", typed=[answer])
-    assert (current(prod.cluster) is None) == (answer == "y")
+    assert (read_holder(prod.cluster) is None) == (answer == "y")

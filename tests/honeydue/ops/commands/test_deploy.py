@@ -19,7 +19,7 @@ from werkzeug.wrappers import Response
 from honeydue.config.operation import NO_VERIFY, Deploy
 from honeydue.errors import OpsError
 from honeydue.ops import cli
-from honeydue.release.preflight.live_cluster import production_before_run
+from honeydue.release.preflight.live_cluster import read_production_before_run
 from honeydue.release.report.announcement import preview_summary
 from honeydue.release.report.summary import render
 from tests.support.commits import commit, git
@@ -593,7 +593,7 @@ def test_a_deploy_compares_drift_once_for_its_plan_and_once_under_the_lock(
     assert was_locked == [False, True]
     seen, previous = prod.pulumi.updates[0].seen, prod.stack.backend.state()
     assert seen
-    assert production_before_run(previous, seen).generations is seen.generations
+    assert read_production_before_run(previous, seen).generations is seen.generations
 
 
 @pytest.mark.parametrize("accident", [OSError(errno.ENOSPC, "No space left"), KeyboardInterrupt()])

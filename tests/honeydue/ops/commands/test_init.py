@@ -72,7 +72,7 @@ def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
     def may(credentials: Credentials, _: str, right: str) -> bool:
         return right in TOKENS.get(credentials.token, ())
 
-    monkeypatch.setattr("honeydue.clients.registry.may", may)
+    monkeypatch.setattr("honeydue.clients.registry.has_permission", may)
 
 
 @pytest.fixture

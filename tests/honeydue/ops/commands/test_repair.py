@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from honeydue.clients.kubernetes.lock import current
+from honeydue.clients.kubernetes.lock import read_holder
 from honeydue.config.operation import Repair
 from honeydue.ops.pulumi.backend import Exported
 from honeydue.ops.vendors.state import complete_state, put
@@ -93,7 +93,7 @@ def test_a_repair_says_that_nothing_was_changed_only_if_the_state_is_unchanged_t
 
 def test_a_repair_holds_no_lock_at_its_prompt_and_notices_a_deploy(prod: FakeProduction) -> None:
     def deploy() -> None:
-        assert current(prod.cluster) is None
+        assert read_holder(prod.cluster) is None
         prod.deploy("aaaaaaa", "bbbbbbb")
 
     assert prod.ops("repair", typed=["y"], meanwhile=deploy) == 1

@@ -95,7 +95,7 @@ def test_an_unknown_stored_setting_names_the_commit_that_knows_it(
 ) -> None:
     history = with_last(program.history, repository="1234abc")
     release = history.releases[2]
-    newer = changes.applied(release.settings, {"honeydue:services.api.sidecar": "on"})
+    newer = changes.apply_change(release.settings, {"honeydue:services.api.sidecar": "on"})
     releases = history.releases | {2: release.model_copy(update={"settings": newer})}
     prod.set_history(history.model_copy(update={"releases": releases}))
     for command in ("rollback 2", "rollback 1 --code-only", "repair"):

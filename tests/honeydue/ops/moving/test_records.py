@@ -11,7 +11,7 @@ from honeydue.clients import cloudflare
 from honeydue.errors import OpsError
 from honeydue.health.records import CREATED_BY
 from honeydue.ops.moving import records
-from honeydue.release.planning.procedures.move import cluster_with_the_users
+from honeydue.release.planning.procedures.move import find_serving_cluster
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
@@ -48,7 +48,7 @@ def test_move_renames_records_of_any_type_in_both_directions(
     for to in sides:
         zone.rename(records.plan_renames(zone.records(), DNS.zone, HOSTS, to))
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
-        assert cluster_with_the_users(HOSTS, zone.records()) == to
+        assert find_serving_cluster(HOSTS, zone.records()) == to
     ours = [record for record in zone.records() if record.content == NEW]
     with pytest.raises(OpsError, match="traffic was not switched"):  # the old records were deleted
         records.plan_renames(ours, DNS.zone, HOSTS, "old")

@@ -296,9 +296,9 @@ config:
 """)
     before = settings.written()
     change = {f"honeydue:services.{service}.environment.MODE": new}
-    expected = changes.applied(json.loads(json.dumps(before)), change)
+    expected = changes.apply_change(json.loads(json.dumps(before)), change)
     settings.write(change)
-    assert settings.written() == changes.applied(before, change) == expected
+    assert settings.written() == changes.apply_change(before, change) == expected
     assert settings.file.read_text().count("# Ours.") == 3
 
 

@@ -166,7 +166,7 @@ def test_any_text_survives_the_file_an_edit_and_the_pod_or_is_refused(
 
     given = {changes.short_name(key): section for key, section in settings.decrypted().items()}
     spelled = stack_file.settings_in(stack_file.load(settings.file))
-    errors = {error.place for error in spelling.errors(given, spelled)}
+    errors = {error.place for error in spelling.find_errors(given, spelled)}
     assert len(errors) < len(texts) / 5
     for index, (name, text) in enumerate(texts.items()):
         assert (given["environment"][name] == text) != (("environment", name) in errors)
@@ -241,11 +241,11 @@ CHANGE = {
 def test_a_file_that_pulumi_reads_is_edited(tmp_path: Path, form: str) -> None:
     settings = Stack("prod", tmp_path).settings
     settings.file.write_bytes(before := SAVED[form](FILE))
-    wanted = changes.applied(settings.written(), CHANGE)
+    wanted = changes.apply_change(settings.written(), CHANGE)
     settings.write(CHANGE)
     assert settings.written() == wanted
     after = settings.file.read_bytes()
-    text = stack_file.text_of(after)
+    text = stack_file.decode_text(after)
     assert all(kept in text for kept in ("# Zoë's services 😀", "# of the API", "ZIP: 01234"))
     assert json.detect_encoding(after) == json.detect_encoding(before)
     assert text.count("\r\n") == (text.count("\n") if form in ("CRLF", "UTF-16") else 0)
@@ -256,7 +256,7 @@ def test_pulumi_reads_an_edited_file_as_we_do(production: Production) -> None:
     for form in ("tabs", "tabbed comment", "redefined anchor", "second document"):
         text = SAVED[form](text).decode()
     settings.file.write_bytes(SAVED["UTF-16"](text))
-    wanted = changes.applied(settings.written(), CHANGE)
+    wanted = changes.apply_change(settings.written(), CHANGE)
     settings.write(CHANGE)
     assert settings.decrypted() == wanted
 
@@ -377,5 +377,6 @@ def test_many_dns_records_get_a_warning(prod: FakeProduction, hosts: int, warns:
     program = FakeProgram(prod)
     program.edit({"services.api.hosts": [f"host{n}" for n in range(hosts)]})
     assert (
-        "free zones hold 200" in str(list(limits.warnings(program.plan_of_the_file().settings)))
+        "free zones hold 200"
+        in str(list(limits.find_warnings(program.plan_of_the_file().settings)))
     ) == warns

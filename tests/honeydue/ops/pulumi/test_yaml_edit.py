@@ -60,7 +60,7 @@ def after(folder: Path, change: dict[str, Any], text: str = FILE) -> str:
     settings = Stack("prod", folder).settings
     settings.file.write_text(text)
     change = {f"honeydue:{path}": new for path, new in change.items()}
-    wanted = changes.applied(settings.written(), change)
+    wanted = changes.apply_change(settings.written(), change)
     settings.write(change)
     assert settings.written() == wanted
     return settings.file.read_text()

@@ -143,7 +143,7 @@ def test_without_an_env_file_it_asks_for_all_that_honeydue_reads(new: FakeProduc
 def test_a_new_production_gets_a_generated_secret_key(new: FakeProduction) -> None:
     init(new)
     generated = values_of(new)["SECRET_KEY"]
-    assert validators.random_secret(generated)
+    assert validators.require_random_secret(generated)
     assert not new.plaintext(generated)
 
 

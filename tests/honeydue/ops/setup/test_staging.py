@@ -78,7 +78,7 @@ def test_staging_gets_its_own_database_bucket_and_secret_key_whatever_the_operat
     assert config["honeydue:environment"] == shared | {"DB_NAME": "own", "B2_BUCKET_NAME": "own"}
     assert "live" not in json.dumps(config)
     key = value(config, "honeydue:secrets.SECRET_KEY")
-    assert validators.random_secret(key) != SECRETS["honeydue:secrets.SECRET_KEY"]
+    assert validators.require_random_secret(key) != SECRETS["honeydue:secrets.SECRET_KEY"]
 
 
 def test_init_keeps_an_existing_staging_file_and_encrypts_the_shared_tokens(

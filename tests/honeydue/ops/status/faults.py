@@ -19,7 +19,7 @@ from honeydue.config.operation import Rebuild
 from honeydue.health.findings import Finding
 from honeydue.health.pods import DECLARED
 from honeydue.ops.pulumi.backend import UpdateSummary
-from honeydue.production.alerts.failover import failover_problem
+from honeydue.production.alerts.failover import explain_failover_problem
 from honeydue.production.application.annotations import CHANGED_BY
 from honeydue.production.hetzner.outage import DISCARDED
 from rehearsal.cluster.certificates import sign
@@ -487,7 +487,7 @@ def log_round(
 
 def rejected_dns_token(prod: FakeProduction) -> None:
     deploy_alerts(prod)
-    log_round(prod, 0, failover_problem("HTTP 403"))
+    log_round(prod, 0, explain_failover_problem("HTTP 403"))
 
 
 def heartbeat(minutes_ago: float, **undelivered: str) -> Fault:

@@ -20,7 +20,7 @@ import httpx2
 import pytest
 
 from honeydue.config.versions import SUPPORTED_UNTIL
-from honeydue.production.alerts.expiries import expiries
+from honeydue.production.alerts.expiries import list_expiries
 from honeydue.production.alerts.monitor import Monitor, MonitorConfig
 from honeydue.suggest import Shell
 from rehearsal.clouds.http import Listener
@@ -232,7 +232,7 @@ def of_the_heartbeat(prod: FakeProduction) -> dict[str, str]:
             urls=[{"service_name": "api", "url": url}],
             redis=redis,
             has_redis_standby=True,
-            expiries=list(expiries(prod.stack.history().config, {}, Shell())),
+            expiries=list(list_expiries(prod.stack.history().config, {}, Shell())),
             k3s_support=SUPPORTED_UNTIL,
         )
         problems = Monitor(config, partial(get, prod)).problems(datetime.now(UTC))

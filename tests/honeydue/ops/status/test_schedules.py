@@ -62,7 +62,7 @@ def test_staging_gets_the_services_with_its_own_hosts() -> None:
         **{"build": build, "port": 80, "replicas": 3, "hosts": ["app.myhoneydue.com"]},
         "environment": {"FROM": "hello@myhoneydue.com"},
     }
-    assert staging._settings("staging", production)["honeydue:services"]["web"] == {
+    assert staging._derive_settings("staging", production)["honeydue:services"]["web"] == {
         "build": build | {"args": {"API": "https://api-staging.myhoneydue.com/v1"}},
         **{"port": 80, "hosts": ["app"], "environment": {"FROM": "hello@myhoneydue.com"}},
     }

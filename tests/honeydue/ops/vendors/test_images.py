@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 from werkzeug.utils import redirect
 
-from honeydue.clients.registry import Credentials, pull_failure
+from honeydue.clients.registry import Credentials, find_pull_failure
 from honeydue.errors import OpsError
 from honeydue.ops.vendors import images
 from honeydue.release.run.pruning import prune_images
@@ -79,8 +79,8 @@ def test_only_anonymous_lookups_follow_redirects(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
     image = f"{CREDENTIALS.server}/library/app:1@{digest('1')}"
     try:
-        assert pull_failure(image, None) == ""
-        assert "HTTP 307" in pull_failure(image, CREDENTIALS)
+        assert find_pull_failure(image, None) == ""
+        assert "HTTP 307" in find_pull_failure(image, CREDENTIALS)
     finally:
         listener.stop()
 

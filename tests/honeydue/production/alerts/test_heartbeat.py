@@ -26,10 +26,10 @@ from honeydue.health.findings import ANYTHING, Finding
 from honeydue.health.redis import read_redis_info, redis_problems, standby_problem
 from honeydue.health.urls import UrlCheck
 from honeydue.production.alerts import healthchecks, web
-from honeydue.production.alerts.expiries import expiries
+from honeydue.production.alerts.expiries import list_expiries
 from honeydue.production.alerts.healthchecks import Alert
 from honeydue.production.alerts.monitor import Monitor
-from honeydue.production.k3s.kubeconfig import kubeconfig
+from honeydue.production.k3s.kubeconfig import render_kubeconfig
 from honeydue.suggest import Shell
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.http import Listener
@@ -319,8 +319,10 @@ def test_a_lost_ping_does_not_silence_the_heartbeat_during_a_deploy() -> None:
 
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     pem = self_signed("test", ca=True)[0].decode()
-    text = kubeconfig(servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k")
-    declared = list(expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell()))
+    text = render_kubeconfig(
+        servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k"
+    )
+    declared = list(list_expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell()))
     world = World()
     known = [*declared, *k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
     assert len(known) == 6

@@ -107,7 +107,7 @@ def test_variables_follow_those_they_reference_and_a_patch_is_merged() -> None:
 def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
     def program() -> None:
         about = k8s.meta.v1.ObjectMetaArgs(name="limits", namespace=pulumi.Output.from_input("a"))
-        options = provider.inside(k8s.Provider("kubernetes"))
+        options = provider.build_component_options(k8s.Provider("kubernetes"))
         k8s.core.v1.ResourceQuota("limits", metadata=about, opts=options)
 
     metadata = record(program).named("limits").inputs["metadata"]

@@ -109,7 +109,7 @@ def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) ->
     types = client().server_types()
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
     cluster = sample.settings(nodes(1, 2, 4)).cluster
-    (shortage,) = map(str, stock.sold_out(cluster, ["honeydue-4"], types, listed=True))
+    (shortage,) = map(str, stock.find_sold_out(cluster, ["honeydue-4"], types, listed=True))
     assert "cx33 in nbg1 is listed as unavailable for honeydue-4" in shortage
     assert "15.99 a month): pulumi config set --path 'honeydue:cluster.nodes[2].server" in shortage
     assert "cx32" not in shortage, "it ends soon"

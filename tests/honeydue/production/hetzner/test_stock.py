@@ -23,4 +23,4 @@ def test_waiting_is_suggested_only_where_something_is_sold(sold_in: str, advice:
     cluster = ClusterSettings.model_validate(
         {"name": "honeydue", "location": "ash", "nodes": [{"name": "honeydue-1"}]}
     )
-    assert advice in stock.how_to_order_another(cluster, ["honeydue-1"], [kind], listed=True)
+    assert advice in stock.advise_ordering_another(cluster, ["honeydue-1"], [kind], listed=True)

@@ -175,7 +175,7 @@ def test_an_image_that_is_a_month_old_survives_another_build_of_its_commit(
     credentials, repository = Credentials(forge.server, USER, PULL_TOKEN), old.partition("@")[0]
     assert old != new
     assert (credentials.has(old), credentials.has(new)) == (True, True)
-    newest = tags.newest(credentials.tags(repository), commit, "0123456789")
+    newest = tags.find_newest_tag(credentials.tags(repository), commit, "0123456789")
     assert new.endswith(credentials.digest_of(repository, newest))
 
 
@@ -183,7 +183,10 @@ def test_gitea_reports_token_permissions(forge: Forge) -> None:
     def rights(token: str) -> list[Any]:
         credentials = Credentials(forge.server, USER, token)
         image = f"{USER}/honeydue-api"
-        return [registry.may(credentials, image, "read"), registry.may(credentials, image, "write")]
+        return [
+            registry.has_permission(credentials, image, "read"),
+            registry.has_permission(credentials, image, "write"),
+        ]
 
     assert rights(PASSWORD) == [True, True]
     assert rights(PULL_TOKEN) == [True, False]

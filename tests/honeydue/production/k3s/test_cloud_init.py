@@ -21,7 +21,7 @@ STEPS = ("metadata", "install", "network", "join")
 
 
 def test_bootstrap_node_user_data_matches_the_golden_file(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cloud_init, "_script", lambda: "node.sh\n")
+    monkeypatch.setattr(cloud_init, "_read_node_script", lambda: "node.sh\n")
     agrees(GOLDEN, render(boot(1)))
 
 

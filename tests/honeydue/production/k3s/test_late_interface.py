@@ -52,7 +52,7 @@ def test_a_node_configures_an_interface_that_cloud_init_has_missed(tmp_path: Pat
         (tmp_path / "bin" / real).unlink()
     machine.stub("networkctl", "/lib/systemd/systemd-networkd &")
     (tmp_path / "dhcp.conf").write_text(DHCP)
-    (tmp_path / "etc/honeydue/node.env").write_text(cloud_init.node_env(boot(2)))
+    (tmp_path / "etc/honeydue/node.env").write_text(cloud_init.render_node_env(boot(2)))
     path = f"{tmp_path}/bin:{os.environ['PATH']}:/usr/sbin"
     namespaces = ("unshare", "--net", "--uts", "--pid", "--mount-proc", "--kill-child")
     output = subprocess.check_output(

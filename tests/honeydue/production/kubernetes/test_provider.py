@@ -21,12 +21,12 @@ from honeydue.production.cloudflare.origin_pull import ORIGIN_PULL_CA
 from honeydue.production.kubernetes import admission
 from honeydue.production.kubernetes.provider import (
     DECLARED_SPEC,
-    inside,
+    build_component_options,
     refuse_empty_kubeconfig,
     remove_copies,
 )
 from honeydue.production.kubernetes.traefik_values import traefik_values
-from honeydue.release.drift.detection import before_any_refresh
+from honeydue.release.drift.detection import restore_declared_spec
 from rehearsal.traffic import chart
 from tests.support.declared import declared, workloads
 from tests.support.recording import record
@@ -75,7 +75,7 @@ def test_every_object_has_a_fixed_name_and_is_deleted_with_the_namespace() -> No
 
 def test_a_spec_is_repeated_whatever_its_types_unless_it_is_too_large() -> None:
     def program() -> None:
-        options = inside(kubernetes.Provider("kubernetes"))
+        options = build_component_options(kubernetes.Provider("kubernetes"))
         for name, size in (("small", 1), ("large", 300_000)):
             selector = kubernetes.meta.v1.LabelSelectorArgs(match_labels={"a": "b" * size})
             spec: Any = {"pod_selector": selector}
@@ -83,7 +83,7 @@ def test_a_spec_is_repeated_whatever_its_types_unless_it_is_too_large() -> None:
 
     small, large = (record(program).named(name).inputs for name in ("small", "large"))
     assert "match_labels" in small["metadata"]["annotations"][DECLARED_SPEC]
-    assert before_any_refresh(small) == small
+    assert restore_declared_spec(small) == small
     assert len(str(large["metadata"])) < 1000, "Kubernetes allows 256 KiB of annotations"
 
 

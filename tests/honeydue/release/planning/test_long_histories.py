@@ -49,7 +49,7 @@ def steps_to_plan(production: Production) -> int:
     try:
         summarize(production.plan(edited(FIRST, {"release": "ccccccc"})))
         summarize(production.plan_rollback())
-        targets.with_other_code(production.history, production.history.kept[-1])
+        targets.find_revision_with_other_code(production.history, production.history.kept[-1])
     finally:
         sys.settrace(earlier)
     return next(lines)

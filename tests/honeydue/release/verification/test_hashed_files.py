@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.release.verification.hashed_files import folders_outside_assets
+from honeydue.release.verification.hashed_files import find_folders_outside_assets
 from tests.support.sample import settings, with_service
 
 SERVICES = settings(with_service("admin", hosts=["admin", "@/panel"])).services
@@ -28,5 +28,5 @@ SERVICES = settings(with_service("admin", hosts=["admin", "@/panel"])).services
 def test_a_hashed_file_outside_the_assets_names_its_folder(
     address: str, folder: str | None
 ) -> None:
-    found = folders_outside_assets(SERVICES, [f"https://{address}"])
+    found = find_folders_outside_assets(SERVICES, [f"https://{address}"])
     assert found == ({"admin": (folder,)} if folder else {})

@@ -65,7 +65,7 @@ def stop_predecessors(cluster: Cluster, name: str, *kept: str, **fields: Any) ->
     services, _ = read_services(
         {service: {"image": IMAGE, **fields} for service in (name, *kept)}, "", ""
     )
-    old = old_workloads.predecessors(cluster, services[name], services)
+    old = old_workloads.find_predecessors(cluster, services[name], services)
     old_workloads.stop_predecessors(cluster, services[name], old, no_report)
 
 

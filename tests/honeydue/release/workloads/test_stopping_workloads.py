@@ -54,7 +54,7 @@ def services(**given: Any) -> Services:
 def deploy(cluster: FakeApi, new: Any, **others: Any) -> set[str]:
     """Prepare the rollout of the service `new`. Return the names of the changed objects."""
     declared, before = services(new=new, **others), cluster.snapshot()
-    old = old_workloads.predecessors(cluster, declared["new"], declared)
+    old = old_workloads.find_predecessors(cluster, declared["new"], declared)
     old_workloads.stop_predecessors(cluster, declared["new"], old, no_report)
     return cluster.changed_since(before)
 
