@@ -35,7 +35,7 @@ def has_bypassed_pulumi(writer: Manifest) -> bool:
     return bool(content) and writer["manager"] != FIELD_OWNER
 
 
-def find_fields_we_patched(live: Manifest) -> set[str]:
+def find_spec_keys_we_patched(live: Manifest) -> set[str]:
     """Return the fields that a deploy has set without Pulumi's provider, such as `spec.paused`.
 
     Only the top-level keys of `spec` are returned. A patch of an image appears as `spec.template`.
