@@ -57,13 +57,15 @@ class EarlyStop:
         """Start the stopped pods again. Kubernetes then replaces them in its usual order."""
         if not self._stopped:
             return
-        with suppress(
-            OpsError
-        ):  # The next `check` retries, and a rollout's own error matters more.
+        # After an error, the next `check` retries, and a rollout's own error matters more.
+        with suppress(OpsError):
             for name, replicas in self._stopped.items():
                 self._cluster.patch(ReplicaSet, name, spec={"replicas": replicas})
             self._stopped = {}
-            self._report(f"{self._name}: a new pod has failed, so the old pods are starting again")
+            self._report(
+                f"{self._name}: a new pod has failed, so the old pods are starting again. "
+                "Until they are replaced, users may get the version that you are leaving"
+            )
 
     def _stop(self, old: list[ReplicaSet]) -> None:
         if not old:

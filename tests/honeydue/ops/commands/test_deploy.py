@@ -16,7 +16,7 @@ import pytest
 from pulumi import automation
 from werkzeug.wrappers import Response
 
-from honeydue.config.operation import NO_VERIFY, Deploy
+from honeydue.config.operation import NO_VERIFY, Deploy, Rollback
 from honeydue.errors import OpsError
 from honeydue.ops import cli
 from honeydue.release.preflight.live_cluster import read_production_before_run
@@ -286,6 +286,22 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
     assert re.search("(?s)its rollback did not finish.*ops database", prod.output)
     assert prod.ops("deploy badbad0 --yes") == 4
     assert isinstance(prod.pulumi.updates[-1].operation, Deploy), "that rollback is not repeated"
+
+
+def test_a_failed_automatic_rollback_does_not_advise_rerunning_the_deploy(
+    prod: FakeProduction, program: FakeProgram
+) -> None:
+    def scale_manually() -> None:
+        if isinstance(prod.pulumi.updates[-1].operation, Rollback):
+            raise OpsError("api was changed manually", "rerun the command; it will list the change")
+
+    program.meanwhile = scale_manually
+    assert prod.ops("deploy badbad0 --yes") == 4
+    assert "rerun the command" not in prod.output
+    (command,) = re.findall("to roll back: ops (.*)", prod.output)
+    program.meanwhile = lambda: None
+    assert prod.ops(f"{command} --yes") == 0
+    assert program.running() == "aaaaaaa"
 
 
 @pytest.mark.usefixtures("program")
