@@ -33,8 +33,7 @@ def check(readings: Readings) -> Iterator[Line]:
         age = format_time_ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
         if deployed.action == "rollback":
-            releases = suggest.ops("releases")
-            yield Fact("", f"it returned to revision {deployed.source}; see `{releases}`")
+            yield Fact("", f"that was a rollback to revision {deployed.source}")
     if readings.running_command:
         yield Fact("in progress", str(readings.running_command))
         if history.is_partly_applied:
