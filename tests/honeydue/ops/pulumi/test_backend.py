@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.ops.pulumi.failures import LockedError
 from tests.support.fake_production import SECRETS, FakeProduction
 
@@ -41,3 +41,10 @@ def test_the_editable_state_has_no_plaintext_secret(prod: FakeProduction) -> Non
 def test_pulumi_cloud_gets_no_key_to_the_secrets(prod: FakeProduction) -> None:
     prod.stack.backend.create_stack()
     assert "--secrets-provider passphrase" in prod.pulumi.command_lines[0]
+
+
+def test_an_unreachable_backend_is_explained_when_its_url_is_read(prod: FakeProduction) -> None:
+    prod.pulumi.is_offline = lambda: True
+
+    with pytest.raises(UnreachableError):
+        prod.stack.backend.url()
