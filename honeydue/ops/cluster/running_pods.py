@@ -181,6 +181,7 @@ def _find_failed_deploy(history: History, service: str, template: Template) -> R
 
 
 def _have_the_same_pods(one: Release, other: Release, *, service: str) -> bool:
+    """Return True if both releases have the service, and `one` would not replace its pods."""
     has_both = service in one.pods and service in other.pods
     return has_both and not one.replaces_pods_of(other, service)
 

@@ -60,6 +60,7 @@ class _Editor:
         self._kept[id(node)] = wanted
 
     def _change_mapping(self, mapping: YamlNode, wanted: dict[str, Any]) -> None:
+        """Collect the edits that change, remove and add entries until the mapping is `wanted`."""
         present: dict[str, Any] = {}
         for index in range(0, len(mapping.children), 2):
             key, value = mapping.children[index : index + 2]
@@ -88,6 +89,7 @@ class _Editor:
         return merged
 
     def _change_list(self, node: YamlNode, wanted: list[Any]) -> None:
+        """Collect the edits that change, remove and add items until the list is `wanted`."""
         before, after = (list(map(_normalize_data, items)) for items in (node.data, wanted))
         last: YamlNode | None = None
         for _, start, end, low, high in SequenceMatcher(None, before, after).get_opcodes():
@@ -133,6 +135,7 @@ class _Editor:
         self.splices.append((start, end, comments))
 
     def _replace(self, old: YamlNode, new: Any, key: YamlNode | None) -> None:
+        """Collect the edit that rewrites a whole value. Under a `key`, its comments are kept."""
         text, end = self._text, self._end_of_line(old)
         if not key:
             space = " " if old.start == old.end else ""
@@ -176,6 +179,7 @@ class _Editor:
 
 
 def _normalize_data(data: Any) -> str:
+    """Return the data as canonical JSON text, for comparisons."""
     return json.dumps(resolve_scalars(data), sort_keys=True)  # To Python, 1 would equal True.
 
 

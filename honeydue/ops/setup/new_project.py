@@ -71,6 +71,7 @@ def _read_files(folder: Path) -> dict[str, bytes]:
 
 
 def _write_missing(folder: Path, files: dict[str, bytes]) -> None:
+    """Write those of the files that do not exist in the folder yet."""
     for name, content in files.items():
         if not (folder / name).exists():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)

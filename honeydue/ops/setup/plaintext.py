@@ -63,6 +63,11 @@ def plain_names(
 
 
 def _is_plain(name: str, text: str, *, is_variable: bool) -> bool:
+    """Return True if this value, judged by itself, may be committed in plaintext.
+
+    The test is looser for a path, and for a name that the stack file already has as a variable
+    (`is_variable`).
+    """
     if is_secret(name, text) or references(text):  # Validation would refuse it as a variable.
         return False
     is_path = re.search("(PATH|FILE|DIR)$", name) and text.startswith("/")

@@ -26,6 +26,10 @@ def check_stopped_services(readings: Readings) -> Iterator[Line]:
 
 
 def _drifts_to_report(readings: Readings) -> list[Drift]:
+    """Return the drifts that no other finding or unfinished run explains.
+
+    There are none while a command runs on this machine, or if Pulumi's state is stale.
+    """
     running, history = readings.running_command, readings.history
     if (running and running.is_local) or history.is_stale:
         return []
@@ -40,6 +44,7 @@ def _drifts_to_report(readings: Readings) -> list[Drift]:
 
 
 def check(readings: Readings) -> Iterator[Line]:
+    """Report the first five drifted objects, and count the others in one more finding."""
     drifts, running = _drifts_to_report(readings), readings.running_command
     # A command on another machine, or a Pulumi update, may still be changing these objects.
     may_be_changing = bool(running or (readings.state.pending and not readings.operation))
@@ -52,6 +57,11 @@ def check(readings: Readings) -> Iterator[Line]:
 
 
 def _build_finding(drift: Drift, *, can_be_kept: bool) -> Finding:
+    """Return the finding for a drift, with its cause.
+
+    It is critical, except for a Deployment that has replicas, and no manual change other than their
+    number.
+    """
     is_deployment = drift.kind == "Deployment" and bool(drift.live and drift.manifest)
     is_edited = drift.is_manual and drift.replicas is None
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]

@@ -16,6 +16,7 @@ from honeydue.ops.status.readings import Line, Readings
 
 
 def check_one_offs(readings: Readings) -> Iterator[Line]:
+    """List the unfinished one-off pods, and warn of those older than 12 hours."""
     for pod in filter(is_one_off, readings.objects.pods):
         if status_of(pod).phase in ("Pending", "Running"):
             began = created(pod)
@@ -27,6 +28,10 @@ def check_one_offs(readings: Readings) -> Iterator[Line]:
 
 
 def check(readings: Readings) -> Iterator[Line]:
+    """Report unhealthy pods and unavailable Deployments, with masked log lines if critical.
+
+    During node maintenance, none of these findings is critical.
+    """
     findings = diagnose(readings.objects)
     explained = {REDIS_STANDBY, *(finding.about for finding in findings)}
     findings += _report_unavailable(readings, explained)
@@ -46,6 +51,7 @@ def check(readings: Readings) -> Iterator[Line]:
 
 
 def check_killed(readings: Readings) -> list[Finding]:
+    """Warn once per workload of recent OOM kills and evictions, and once of recent crashes."""
     pods = [
         pod.to_dict()
         for pod in readings.objects.pods

@@ -21,6 +21,7 @@ from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
 
 
 def check_taints(readings: Readings) -> Iterator[Line]:
+    """Warn of a tainted resource in Pulumi's state that blocks every update."""
     try:
         refuse_a_taint(readings.state.resources)
     except OpsError as error:
@@ -28,6 +29,11 @@ def check_taints(readings: Readings) -> Iterator[Line]:
 
 
 def check(readings: Readings) -> Iterator[Line]:
+    """Report the deployed release and any running command.
+
+    If nothing is running or unfinished, also report a failed Pulumi update, an unapplied refresh,
+    and a release that an older version has applied.
+    """
     history = readings.history
     if deployed := history.deployed:
         age = format_time_ago(datetime.fromisoformat(deployed.time))
@@ -62,6 +68,7 @@ def _warn_of_an_older_version(deployed: Revision) -> Finding:
 
 
 def _check_last_update(readings: Readings) -> Iterator[Finding]:
+    """Report a failed or interrupted Pulumi update, or a refresh that no update has followed."""
     last = next((run for run in readings.updates if _changes_the_state(run)), None)
     has_failed = last and (last.kind, last.result) == ("update", "failed")
     if has_failed or readings.state.pending:
@@ -73,6 +80,7 @@ def _check_last_update(readings: Readings) -> Iterator[Finding]:
 
 
 def _changes_the_state(run: UpdateSummary) -> bool:
+    """Return True for any update, and for a refresh that has changed a resource."""
     if run.kind == "refresh":
         return bool(set(run.resource_changes or ()) - {"same"})
     return run.kind == "update"
@@ -108,12 +116,14 @@ def check_stack_file(readings: Readings) -> Iterator[Line]:
 
 
 def check_plaintext_secrets(readings: Readings) -> Iterator[Line]:
+    """Warn of plaintext secrets in the stack file, and of values that must not be encrypted."""
     for error in parsing.find_encryption_errors(readings.stack.settings.written()):
         problem = messages.explain(error, readings.stack.name)
         yield warning_about(problem.setting, "do not commit", f"it {problem.cause}", problem.fix)
 
 
 def check_images(readings: Readings) -> Iterator[Line]:
+    """Warn of each deployed image that the registry no longer has."""
     try:
         missing = images.lost_in_use(readings.stack, readings.api)
     except OpsError as error:

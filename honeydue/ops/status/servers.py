@@ -21,6 +21,7 @@ from honeydue.production.alerts.expiries import list_expiries
 
 
 def report_unreachable_sources(readings: Readings) -> Iterator[Line]:
+    """Report each source that could not be read, except for the cluster, which `check` reports."""
     for source, error in readings.errors.items():
         if source is not Source.CLUSTER:
             finding = unreachable(source.value, error, critical=source is not Source.HETZNER)
@@ -28,6 +29,7 @@ def report_unreachable_sources(readings: Readings) -> Iterator[Line]:
 
 
 def check(readings: Readings) -> Iterator[Line]:
+    """Report lost servers and unhealthy nodes or, if there are none, an unreachable cluster."""
     if not readings.has_state:
         return
     found = list(survey.report_nodes(readings.stack, readings.survey))
@@ -37,6 +39,7 @@ def check(readings: Readings) -> Iterator[Line]:
 
 
 def _explain_unreachable_cluster(readings: Readings, error: OpsError) -> Finding:
+    """Return the finding for an unreachable cluster, after checking the firewall as its cause."""
     cause = "" if readings.survey.hetzner_error else "its servers are running"
     fix = "docs/troubleshooting.md#access"
     if address := firewall.blocked_address(readings.stack):
@@ -48,6 +51,7 @@ def _explain_unreachable_cluster(readings: Readings, error: OpsError) -> Finding
 
 
 def check_firewall(readings: Readings) -> Iterator[Line]:
+    """Warn of the live firewall's rules that the stack file does not declare."""
     if not readings.has_state or readings.survey.hetzner_error:
         return
     try:
@@ -61,6 +65,10 @@ def check_firewall(readings: Readings) -> Iterator[Line]:
 
 
 def check_maintenance(readings: Readings) -> Iterator[Line]:
+    """Report a forged maintenance plan, or an unfinished one that is not in progress.
+
+    A command that has held the lock for an hour no longer counts as in progress.
+    """
     plan = readings.maintenance
     if error := readings.forged:
         yield warning_about("ConfigMap node-maintenance", "invalid", error.what, error.fix)
@@ -71,6 +79,7 @@ def check_maintenance(readings: Readings) -> Iterator[Line]:
 
 
 def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
+    """Warn of the healthy nodes that are cordoned, unless a maintenance plan includes them."""
     in_maintenance = readings.maintenance.steps if readings.maintenance else ()
     for node in readings.nodes:
         if node.cordoned and not node.problem and node.name not in in_maintenance:
@@ -80,6 +89,7 @@ def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
 
 
 def check_warnings_and_expiries(readings: Readings) -> list[Finding]:
+    """Return the nodes' warnings, and those about expiring CAs, kubeconfigs, K3s and Ubuntu."""
     now = datetime.now(UTC)
     nodes = [node.to_dict() for node in readings.objects.nodes]
     events = [event.to_dict() for event in readings.objects.events]

@@ -14,6 +14,7 @@ from honeydue.release.verification.evidence import describe_endpoints
 
 
 def report_skipped_logins(readings: Readings) -> Iterator[Line]:
+    """If Pulumi's state is unreadable, warn of each URL that was skipped for its login."""
     if readings.has_state:
         return
     for check in checks_of(readings.services):
@@ -23,6 +24,7 @@ def report_skipped_logins(readings: Readings) -> Iterator[Line]:
 
 
 def report_broken_urls(readings: Readings) -> Iterator[Finding]:
+    """Report each public URL that has failed or not responded, and warn of each blocked one."""
     for result in readings.url_results:
         if result.blocked:
             yield warning_about(result.url, "not checked", result.blocked, result.fix)
@@ -63,6 +65,7 @@ def check_requests(readings: Readings) -> Iterator[Line]:
 def _report_failing_service(
     readings: Readings, name: str, logged: Sequence[requests.Request]
 ) -> Iterator[Finding]:
+    """Report a problem in the requests that the service's current pods have served."""
     pods = active_pods(readings.objects.pods, name)
     served = traffic.served_by(pods, logged)
     if not (problem := requests.find_problem(name, served)):
