@@ -7,11 +7,13 @@ _SHORTEST: Final = 7
 
 
 def is_same(first: str, other: str) -> bool:
+    """Return True if one hash is a prefix of the other, and has at least seven digits."""
     short, long = sorted((first, other), key=len)
     return len(short) >= _SHORTEST and long.startswith(short)
 
 
 def is_among(commit: str, others: Iterable[str]) -> bool:
+    """Return True if one of `others` is the same commit, whichever of the two is abbreviated."""
     return any(is_same(commit, other) for other in others)
 
 

@@ -45,7 +45,7 @@ class Infrastructure:
         return self.given_cluster_name or stacks.cluster(stack)
 
     def serial_number_of(self, person: str) -> int:
-        """Return the serial number of a person's kubeconfig."""
+        """Return the serial number of a person's kubeconfig, or 1 if the person is not listed."""
         return self.given_serial_numbers.get(person, 1)
 
 

@@ -48,7 +48,11 @@ class Use(NamedTuple):
 
 
 def find_errors(settings: Settings) -> Iterator[Error]:
-    """Check that no database is left without a backup by mistake."""
+    """Yield an error for each other database that is neither backed up nor excluded.
+
+    It also reports a listed secret whose URL cannot be backed up. If backups are off, it yields
+    nothing.
+    """
     if settings.database.backups:
         yield from _check_addresses_in_secrets(settings)
         yield from _check_addresses_outside_secrets(settings)
@@ -133,7 +137,11 @@ def _is_replaceable(use: Use) -> bool:
 
 
 def _name_a_secret(use: Use, settings: Settings) -> str:
-    """Return an unused name. A service's own DATABASE_URL must not reach those with all secrets."""
+    """Return the name to suggest for a secret with this address.
+
+    A shared variable keeps its name. Any other gets an unused name that begins with its service's,
+    because a service's own DATABASE_URL must not reach the services with all secrets.
+    """
     if use.place[0] == "environment":
         return str(use.place[-1])
     parts = use.place[1:] if _is_replaceable(use) else (use.place[1], "database_url")
@@ -177,7 +185,11 @@ def list_other_databases(services: Collection[Service], settings: Settings) -> l
 
 
 def find_mentions(other: str, settings: Settings) -> list[str]:
-    """Return each secret and setting that has the name of the database backed up as `other`."""
+    """Return the names of the secrets and settings that point to the database of `other`.
+
+    `other` is the secret by which that database is backed up, and comes first. Raises OpsError if
+    there is no such backup.
+    """
     direct = other_databases.connection(settings, other)
     names = [other]  # Behind a pooler, the services use another secret than the backups.
     for name, connections in other_databases.find_in_secrets(settings).items():

@@ -18,6 +18,7 @@ def _count_pem_blocks(text: str, label: str) -> int:
 
 
 def check_private_key(text: str) -> str:
+    """Return the text if it is an unencrypted PKCS#8 key in PEM, or raise ValueError."""
     with suppress(*_UNREADABLE):
         if _count_pem_blocks(text, "PRIVATE KEY") and load_pem_private_key(
             text.encode(), password=None
@@ -27,6 +28,10 @@ def check_private_key(text: str) -> str:
 
 
 def check_ca_certificates(text: str) -> str:
+    """Return the text if it has only PEM certificates, and at least one is a CA's.
+
+    Raises ValueError otherwise.
+    """
     found, has_a_ca = [], False
     with suppress(*_UNREADABLE):
         found = x509.load_pem_x509_certificates(text.encode())
@@ -47,7 +52,7 @@ def _is_a_ca(certificate: x509.Certificate) -> bool:
 
 
 def check_ssh_public_key(text: str) -> str:
-    """Return the key without a BOM and a line ending."""
+    """Return the key without a BOM and a line ending. Raises ValueError if it is invalid."""
     line = validators.clean_ssh_key_line(text)
     with suppress(*_UNREADABLE):
         load_ssh_public_key(line.encode())

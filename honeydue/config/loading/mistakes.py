@@ -91,6 +91,7 @@ def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
 
 
 def _check_keys_of_move(given: Config) -> Iterator[Error]:
+    """Yield an error for each unknown key of `honeydue:move`, which its model ignores."""
     if isinstance(move := given.get("move"), dict):
         for name in move.keys() - {*Move.model_fields, *RETIRED_KEYS}:
             yield Error(("move", name), UNKNOWN)
@@ -110,12 +111,17 @@ def find_in_settings(settings: Settings) -> Iterator[Error]:
 
 
 def _check_safeguards(settings: Settings) -> Iterator[Error]:
+    """Yield an error if alerts or backups are neither configured nor set to false."""
     for problem in warn_if_unconfigured(settings.config):
         place = short_name(SAFEGUARDS[problem.about][0]).split(".")
         yield Error(tuple(place), f"is not set, so {problem.cause}", problem.fix)
 
 
 def _check_variables(settings: Settings) -> Iterator[Error]:
+    """Yield errors for a variable that is also a secret, and for an invalid DB_PORT.
+
+    If the stack runs honeyDue itself, it also requires all four B2 settings, or none.
+    """
     stack = settings.stack
     for name in settings.environment.keys() & settings.secrets.keys():
         steps = (
@@ -160,6 +166,7 @@ def _check_public_variables(settings: Settings) -> Iterator[Error]:
 
 
 def _check_service(service: Service) -> Iterator[Error]:
+    """Yield errors for a DB_HOST in `preDeploy`, and for a mount that blocks `readsPods`."""
     place = ("services", service.name)
     if service.pre_deploy and "DB_HOST" in service.pre_deploy.environment:
         cause = "would keep migrations on this server if the application moves to another"

@@ -85,7 +85,11 @@ _OPTION: Final = re.compile(r"(?<!\S)(--[\w.-]+) +[\"']?([^\s\"'-][^\s\"']*)")  
 
 
 def is_secret(name: str, text: str) -> bool:
-    """Return True if the text must not be in plaintext. `name` is its variable's, or ""."""
+    """Return True if the text must not be in plaintext. `name` is its variable's, or "".
+
+    This is a guess from the name and the value. With one of the PUBLIC_PREFIXES, only a URL's
+    password or a private key counts.
+    """
     if name.startswith(PUBLIC_PREFIXES):
         return _has_a_password_or_a_key(text)
     return _looks_secret(name, text)
@@ -112,6 +116,7 @@ def _split_into_words(name: str) -> str:
 
 
 def _has_a_password_or_a_key(text: str) -> bool:
+    """Return True for a private key, or a URL with a password that is not a reference."""
     for groups in _PASSWORD_IN_A_URL.findall(text):
         if not re.fullmatch(rf"{REFERENCE}|\$\{{\w+:?[-?].*\}}|true|false", "".join(groups)):
             return True
@@ -134,7 +139,11 @@ def _is_secret_value(name: str, value: str) -> bool:
 
 
 def _looks_generated(text: str, shortest: int, symbols: str) -> bool:
-    """Return True if a part without spaces has that many `symbols` or characters in no word."""
+    """Return True if the text has a known kind of token, or a part that looks random.
+
+    A part without spaces or commas looks random if its `symbols` and its characters outside
+    harmless words add up to `shortest`. References and public parts, such as hosts, are ignored.
+    """
     text = re.sub(REFERENCE, " ", _PUBLIC_PART.sub(" ", text))
     for part in re.split(r"[\s,]+", text):
         words = [word for word in re.findall(r"[A-Za-z0-9]+", part) if len(set(word)) > 1]

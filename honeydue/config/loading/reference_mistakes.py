@@ -40,6 +40,7 @@ def find_errors(settings: Settings) -> Iterator[Error]:
 
 
 def _list_known_names(text: GivenText, settings: Settings) -> set[str]:
+    """Return the variable names that a text may mean, even those that its pod does not get."""
     names = {*settings.environment, *settings.secrets, *OF_REDIS}
     if text.service:
         names.update(text.service.environment)
@@ -75,6 +76,10 @@ def _check_double_dollars(text: GivenText) -> Iterator[Error]:
 
 
 def _check_unexpanded_references(text: GivenText, known: Collection[str]) -> Iterator[Error]:
+    """Yield an error for a `$(NAME)` in a text that Kubernetes does not expand.
+
+    An unknown name counts only in a variable or a build argument, and only in capitals.
+    """
     # A password, or a script in a file, may have `$(A)` for its own reasons.
     may_be_unknown = text.kind in ("variable", "argument")
     for name in _list_intended_references(text.value, known):
@@ -84,6 +89,7 @@ def _check_unexpanded_references(text: GivenText, known: Collection[str]) -> Ite
 
 
 def _check_password_in_url(text: GivenText, settings: Settings) -> Iterator[Error]:
+    """Yield an error if a URL's password is `$(NAME)`, and that secret needs percent-encoding."""
     url = re.search(r"://[^/\s]*:\$\((\w+)\)@", text.value)
     if url and not re.fullmatch(_IN_A_PASSWORD, settings.secret_values.get(url[1], "")):
         cause = f"has $({url[1]}) in a URL, but that password has characters that would break it"

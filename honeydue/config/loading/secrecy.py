@@ -21,7 +21,11 @@ def encrypted_settings(written: Config) -> frozenset[Names]:
 
 
 def classify_secrecy(path: str, values: Sequence[object], encrypted: Collection[Names]) -> Secrecy:
-    """Return "plain" only if the schema knows every part of these values, and none is secret."""
+    """Return whether these values of the setting at `path` are secret, plain or unknown.
+
+    They are "secret" if any part is encrypted, is a secret in the schema, or looks like a secret.
+    Otherwise they are "plain" if the schema knows every part, and "unknown" if it does not.
+    """
     setting = tuple(short_name(path).split("."))
     if any(names[: len(setting)] == setting[: len(names)] for names in encrypted):
         return "secret"

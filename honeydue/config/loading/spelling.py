@@ -18,10 +18,11 @@ _NO_STRING: Final = (
 
 
 def find_errors(given: Config, spelled: Config) -> Iterator[Error]:
-    """Compare the values with the file.
+    """Yield an error for each value that YAML or Pulumi changes from what was typed.
 
-    They may also differ because `ops deploy` has set another commit, so only a difference that
-    the spelling explains is an error.
+    A value may also differ from the file because `ops deploy` has set another commit, so only a
+    difference that the spelling explains is an error. A variable that YAML reads as a number or a
+    boolean is an error even if it is unchanged, because `pulumi config set` could respell it.
     """
     spellings = dict(leaves_of_file(spelled))
     for place, value in leaves(given):

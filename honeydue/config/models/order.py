@@ -32,7 +32,11 @@ def predecessors(declared: Services) -> Graph:
 
 
 def find_workers(declared: Services) -> Graph:
-    """Map each service that neither is nor needs a public or primary one to all that it needs."""
+    """Return the workers, each with all the services and `preDeploy` Jobs that it needs.
+
+    A worker is a service that has no hosts and is not primary, and that does not call such a
+    service, even indirectly. A scheduled job can be one too.
+    """
     graph = _map_direct_needs(declared)
     central = {name for name, service in declared.items() if service.hosts or service.primary}
     needs = {name: _find_reachable(graph, name) for name in declared.keys() - central}
@@ -57,6 +61,7 @@ def _map_direct_needs(declared: Services) -> Graph:
 
 
 def _find_reachable(graph: Graph, name: str) -> set[str]:
+    """Return all that `name` needs, even indirectly. It includes `name` only in a cycle."""
     reached: set[str] = set()
     new = graph.get(name, set())
     while new:

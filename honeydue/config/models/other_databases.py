@@ -17,12 +17,17 @@ class Address(NamedTuple):
 
     @staticmethod
     def of(connection: Connection) -> "Address":
+        """Return the host in lower case, the port and the name. A missing part is ""."""
         host, port, name = (connection.get(part, "") for part in Address._fields)
         return Address(host.lower(), port, name)
 
 
 def find_backed_up(settings: Settings) -> dict[str, Connection]:
-    """Return the direct connections by secret. After a rollback, a listed one may be missing."""
+    """Return the direct connection of each other database that is backed up, by its secret.
+
+    The result is empty if backups are off. A secret that `database.others` lists is omitted if its
+    address is incomplete, or if it is missing, as it may be after a rollback.
+    """
     if not (settings.database.backups and "host" in settings.connection):  # checks.py reports it.
         return {}
     chosen = {}
@@ -37,7 +42,10 @@ def find_backed_up(settings: Settings) -> dict[str, Connection]:
 
 
 def connection(settings: Settings, other: str) -> Connection:
-    """Return the direct connection to a backed up database, or for "" to the main one."""
+    """Return the direct connection to a backed up database, or for "" to the main one.
+
+    `other` is the name of its secret. Raises OpsError if that database is not backed up.
+    """
     known = {"": settings.direct_connection, **find_backed_up(settings)}
     if other not in known:
         what = f"{other} is not a secret with the URL of a database that is backed up"
@@ -65,7 +73,10 @@ def find_decided(settings: Settings) -> set[Address]:
 
 
 def find_undecided(settings: Settings) -> list[str]:
-    """Return the secrets with a database that is neither backed up nor excluded."""
+    """Return the secrets with a database that is neither backed up nor excluded.
+
+    The result is empty if backups are off.
+    """
     if not settings.database.backups:
         return []
     known = find_decided(settings)
@@ -91,6 +102,7 @@ def find_missing_secrets(settings: Settings) -> list[str]:
 
 
 def is_main(connection: Connection, settings: Settings) -> bool:
+    """Return True if the host, port and name are those of the main direct connection."""
     return Address.of(connection) == Address.of(settings.direct_connection)
 
 
@@ -109,7 +121,11 @@ def connections_in(text: str, settings: Settings) -> list[Connection]:
 
 
 def connection_of(given: postgres_addresses.Parameters, settings: Settings) -> Connection:
-    """Complete libpq's parameters, and bypass the main database's pooler."""
+    """Return libpq's parameters as a `Connection`, with the defaults 5432 and `require`.
+
+    The address of the main database's pooler is replaced with `database.directHost`. `ca` is added
+    for the main database's host, and if the parameters specify a CA file.
+    """
     found = {
         "host": given["host"],
         "port": given.get("port") or DEFAULTS["port"],

@@ -36,6 +36,8 @@ def find(text: str) -> list[Parameters]:
     """Return each address in a text, which may be a whole file.
 
     libpq itself cannot read them all, because it refuses a driver's options.
+
+    Comment lines are skipped. The addresses from URLs come first, and may be incomplete.
     """
     text = _COMMENT.sub("", text).strip()
     urls = [match[0] for match in _URL.finditer(text)]
@@ -76,7 +78,7 @@ def _find_keyword_strings(text: str) -> Iterator[Parameters]:
 
 
 def _read_keywords(text: str) -> Parameters | None:
-    """Return None unless the text has both a host and a database's name."""
+    """Return the parameters of a `host=… dbname=…` text, or None if either is missing."""
     found = {}
     for keyword, value in _KEYWORD.findall(text):
         unquoted = value[1:-1] if value.startswith("'") else value

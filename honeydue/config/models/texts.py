@@ -47,7 +47,11 @@ def list_texts(settings: Settings) -> Iterator[GivenText]:
 
 
 def expand(text: GivenText, settings: Settings) -> str:
-    """Return the text as its pod gets it. The result may contain secrets, so never print it."""
+    """Return the text as its pod gets it. The result may contain secrets, so never print it.
+
+    Only a service's variables and commands are expanded. A reference to a generated value other
+    than PORT, such as `$(REDIS_URL)`, is left as it is.
+    """
     if not (text.service and text.is_expanded):
         return text.value
     service = text.service

@@ -27,7 +27,11 @@ CLEAN_UP_AFTER: Final = timedelta(weeks=2)
 def find_reminders(
     config: Config, shell: suggest.Shell, stack: str, read: Callable[[], Sequence[Record]]
 ) -> list[Reminder]:
-    """Return the reminders. It calls `read` only if there can be any, which raises OpsError."""
+    """Return the reminder to clean up after a move, or to leave the SSL mode `flexible`.
+
+    There is at most one, and it may not be due yet. `read` returns the zone's records, and may
+    raise OpsError. It is called only during a move or in that mode.
+    """
     infrastructure = read_infrastructure(config)
     if not infrastructure.is_moving and infrastructure.ssl != "flexible":
         return []
@@ -62,7 +66,11 @@ def find_reminders(
 def find_heartbeat_reminders(
     settings: Settings, previous: State, *, is_offline: bool
 ) -> list[Reminder]:
-    """Return the reminders, or else the deployed ones. The pod itself cannot read the zone."""
+    """Return the reminders for the heartbeat's config, after querying Cloudflare if needed.
+
+    If alerts are off, the run is offline or the query fails, it returns the deployed ones instead.
+    The pod itself cannot read the zone.
+    """
     if settings.alerts and not is_offline:
         with suppress(OpsError):
             shell, stack = suggest.Shell(settings.stack), settings.stack

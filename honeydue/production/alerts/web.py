@@ -39,7 +39,10 @@ class _Redirects(request.HTTPRedirectHandler):
 
 
 def check_url(check: urls.UrlCheck) -> Finding | None:
-    """Request a public URL through Cloudflare, as a user would."""
+    """Request a public URL through Cloudflare, and return its problem, or None if it works.
+
+    A URL whose response proves nothing gets the warning "not checked".
+    """
     if check.logs_in:  # The pod's config has no secret.
         check = replace(check, header=os.environ.get("LOGIN_HEADER", ""))
     response = _request(check)

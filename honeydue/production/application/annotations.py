@@ -33,7 +33,11 @@ def workload_annotations(spec: Mapping[str, Any], **declared: int) -> dict[str, 
 def revision_annotation(
     previous: State, name: str, spec_hash: pulumi.Input[str], revision: int | None
 ) -> Mapping[str, pulumi.Input[str]]:
-    """Return a workload's `CHANGED_BY`. `revision` is None if this run deploys no release."""
+    """Return a workload's `CHANGED_BY`, which becomes `revision` only if its spec hash changes.
+
+    `revision` is None if this run deploys no release. The old annotation is then kept, and the
+    result is empty if there is none.
+    """
     old = read_declared_metadata(previous, name).get("annotations", {})
     if revision is None:
         return {CHANGED_BY: old[CHANGED_BY]} if CHANGED_BY in old else {}

@@ -20,6 +20,8 @@ def build_patterns(route: Route, declared: Services) -> list[str]:
 
     They match only requests that this service gets anyway, so the part of the path that comes from
     its `hosts` stays exact. With the host `@/shop`, `/shop/admin` has `^/shop(?i:/admin)(/|$)`.
+
+    The result is empty unless one of the service's middlewares has this route's path.
     """
     service, path = declared[route.service_name], route.path.rstrip("/")
     if not any(entry.path.rstrip("/").lower() == path.lower() for entry in service.middlewares):

@@ -43,6 +43,9 @@ def let_longer_paths_win(chain: Sequence[Middleware]) -> list[Middleware]:
     """Return a route's middlewares in their order, without the headers that a longer path sets.
 
     An entry that has nothing left to set is omitted, because Traefik would reject it.
+
+    If entries with paths of different lengths set CORS options, all of those are moved into the
+    first such entry.
     """
     entries = {index: entry for index, entry in enumerate(chain) if entry.headers}
     kept: dict[int, Options] = {}

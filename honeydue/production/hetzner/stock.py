@@ -52,7 +52,11 @@ def group_orders(cluster: ClusterSettings, names: Collection[str]) -> dict[Place
 def find_sold_out(
     cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
 ) -> Iterator[OpsError]:
-    """Report the nodes whose type is unavailable now. Raise NodeError if it is never sold there."""
+    """Yield one error, without raising it, for each type and location that is sold out.
+
+    Only the nodes in `names` count. Raises NodeError if Hetzner does not offer a type in its
+    location at all.
+    """
     stock = read_availability(types)
     for placement, nodes in group_orders(cluster, names).items():
         fix = advise_ordering_another(cluster, nodes, types, listed=listed)
@@ -69,6 +73,8 @@ def advise_ordering_another(
 
     `listed` is False if the stack file relies on the default nodes. Pulumi can set a field only in
     an existing list, so the commands then write that list first.
+
+    All nodes in `names` must have the same type and location.
     """
     (wanted,) = group_orders(cluster, names)
     lines = []
@@ -105,7 +111,10 @@ def advise_ordering_another(
 
 
 def read_availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
-    """Return Hetzner's hint about its stock. An order can succeed or fail regardless."""
+    """Return whether each server type is in stock, for each location that offers it.
+
+    This is only a hint: an order can succeed or fail regardless.
+    """
     available = {}
     for kind in types:
         for place in filled(kind.locations):
@@ -115,7 +124,10 @@ def read_availability(types: Sequence[ServerType]) -> dict[Placement, bool]:
 
 
 def find_alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
-    """Return the cheapest available types in the same location, and then in its network zone."""
+    """Return the cheapest available types in the same location, and then in its network zone.
+
+    There are up to three of each. All are x86, and have at least CORES and MEMORY_GB.
+    """
     offers: list[Offer] = []
     for kind in types:
         offers += [offer for offer in _list_usable_offers(kind) if offer.placement != wanted]

@@ -14,7 +14,7 @@ _KEYS: Final = ("id", "expired_at", "statement", "paths", "purls")
 
 
 def validate(file: Path) -> None:
-    """Raise OpsError if trivy would misread the file, or could not read it."""
+    """Raise OpsError if trivy would misread the file, or reject it. A missing file is valid."""
     try:
         content = file.read_bytes() if file.exists() else b""
         _check_document(yaml.load(content, yaml.CSafeLoader) or {})

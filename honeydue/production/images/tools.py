@@ -37,9 +37,10 @@ class BuildError(OpsError):
 
 
 def shorten_line(line: str, width: int = WIDTH) -> str:
-    """Return a line of a tool's output that is safe to print. Mask its secrets first.
+    """Return a line of a tool's output, sanitized and shortened to about `width` characters.
 
-    A long line loses its middle, because Go programs such as Docker put the cause of an error last.
+    It does not mask secrets, so the caller must do that first. A long line loses its middle,
+    because Go programs such as Docker put the cause of an error last.
     """
     if len(line) <= width:
         return sanitize(line)
@@ -58,6 +59,7 @@ def run(*command: str) -> str:
 
 
 def run_binary(command: Sequence[str], stdin: bytes = b"") -> bytes:
+    """Return a command's stdout as bytes. Raises the same errors as `run`."""
     done = processes.run(*command, stdin=stdin)
     if done.returncode:
         raise build_tool_error(command, (done.stdout + done.stderr).decode(errors="replace"))
