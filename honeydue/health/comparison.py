@@ -68,7 +68,7 @@ def _log_choose(total: int, chosen: int) -> float:
 
 
 def is_worse(new: Counts, old: Counts) -> bool:
-    """Return True if `new` has a significantly higher rate than `old`."""
+    """Return True if `new` has a significantly higher rate, and at least 3 affected requests."""
     return new.affected >= 3 and new.rate > old.rate and p_value(new, old) < SIGNIFICANCE
 
 
@@ -82,10 +82,14 @@ class Baseline:
 
     @property
     def failures(self) -> Counts:
+        """The counts of failed and of all `requests`, without the client with the most failures."""
         return Counts.of(without_the_worst_client(self.requests))
 
     def rejects(self, requests: Collection[Request]) -> bool:
-        """Return True if the alert's rule holds for these requests, and did not hold before.
+        """Return True if users get errors in these requests, and did not before the release.
+
+        The rule is the alert's, `users_get_errors`. Errors in the baseline are no excuse if
+        `earlier` shows that they began with an unfinished deploy.
 
         A steady error rate near the rule's threshold crosses it by chance. That does not count.
         """
@@ -110,7 +114,11 @@ class Trial:
     """The canary's fraction of the pods. It is 1 if no old pod is left."""
 
     def verdict(self, period: float) -> Regression | Literal["promote", "wait"]:
-        """Return why to reject the canary, or what else to do. `period` is in seconds."""
+        """Return why to reject the canary, or what else to do. `period` is in seconds.
+
+        A canary that has fixed failures is promoted at once. One whose result is still unclear is
+        promoted OVERTIME_SECONDS after the period.
+        """
         is_over = self.seconds >= period + OVERTIME_SECONDS
         if regression := self._regression(LAST_SIGNIFICANCE if is_over else SIGNIFICANCE):
             return regression
@@ -121,6 +129,10 @@ class Trial:
         return "wait" if self._is_suspicious or self._needs_more_time(period) else "promote"
 
     def _regression(self, significance: float) -> Regression | None:
+        """Return the first respect in which the canary is significantly worse, or None.
+
+        If no old pod is left, only its failures are judged, against the baseline.
+        """
         is_warm = self.seconds >= WARM_UP_SECONDS
         if self.share == 1:
             return "failed" if self.baseline.rejects(self.new) else None
@@ -133,18 +145,27 @@ class Trial:
         return next((name for name, p in p_values.items() if p < significance), None)
 
     def _warm(self, requests: Sequence[Request]) -> list[Request]:
+        """Return the requests that arrived after the canary's WARM_UP_SECONDS."""
         since = self.since + timedelta(seconds=WARM_UP_SECONDS)
         return [request for request in requests if request.at >= since]
 
     @property
     def _p_of_its_share(self) -> float:
-        """Test whether the canary completes far less than its share. A cold pod may lag more."""
+        """The p-value for the canary completing far less than its share of the requests.
+
+        A cold pod may lag more.
+        """
         return min(
             self._shortfall(self.new, self.old, 1 / 4),
             self._shortfall(self._warm(self.new), self._warm(self.old), 2 / 3),
         )
 
     def _shortfall(self, new: Sequence[Request], old: Sequence[Request], tolerated: float) -> float:
+        """Return the p-value for the canary completing so few of the requests.
+
+        It is 1 if the canary has completed at least `tolerated` times as many as an average old
+        pod, or if no old pod is left.
+        """
         if len(new) * (1 - self.share) >= tolerated * len(old) * self.share or self.share == 1:
             return 1
         return _at_most(len(new), len(new) + len(old), self.share)
@@ -162,6 +183,11 @@ class Trial:
         return min(p_values) < SUSPICION
 
     def _needs_more_time(self, period: float) -> bool:
+        """Return True if a longer observation would give enough requests to judge the canary.
+
+        A site that is too quiet for that is observed only for QUIET_SECONDS. After the period, this
+        holds only if the site is busy and the canary has fewer than 5 requests.
+        """
         per_second = (len(self.new) + len(self.old)) / max(self.seconds, 1)
         if self.seconds >= period:
             return len(self.new) < 5 and per_second >= 1

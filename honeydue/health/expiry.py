@@ -56,7 +56,7 @@ def end_of_life(minor: int, known: Mapping[str, str]) -> date:
 
 
 def k3s_expiry(nodes: Iterable[Json], known: Mapping[str, str]) -> Iterator[Expiry]:
-    """Yield the end-of-life date of the oldest K3s version on these nodes."""
+    """Yield one `Expiry` for the oldest K3s version on these nodes, if any reports its version."""
     versions = [node["status"].get("nodeInfo", {}).get("kubeletVersion", "") for node in nodes]
     if minors := [int(minor) for minor in re.findall(r"\bv1\.(\d\d)\.", " ".join(versions))]:
         day = end_of_life(min(minors), known)

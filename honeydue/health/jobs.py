@@ -24,7 +24,7 @@ def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
 
 
 def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding | None:
-    """Report a CronJob whose last run failed, or that has missed a run."""
+    """Warn of a CronJob whose last run failed, or that has missed a run, unless it is suspended."""
     if cron_job["spec"].get("suspend"):
         return None
     name, runs = cron_job["metadata"]["name"], runs_of(cron_job, jobs)
@@ -37,6 +37,7 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding 
 
 
 def _find_missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Finding | None:
+    """Warn if the next scheduled run is overdue by LATE, and blame the oldest `active` Job."""
     from cronsim import CronSim  # noqa: PLC0415 - the other rules need only the standard library
 
     name, spec = cron_job["metadata"]["name"], cron_job["spec"]

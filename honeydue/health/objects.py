@@ -8,6 +8,7 @@ Json = Mapping[str, Any]
 
 
 def has_condition(item: Json, kind: str) -> bool:
+    """Return True if the object has a condition of this type, and its status is `True`."""
     conditions = item.get("status", {}).get("conditions") or ()
     return any(
         (condition["type"], condition["status"]) == (kind, "True") for condition in conditions
@@ -15,6 +16,7 @@ def has_condition(item: Json, kind: str) -> bool:
 
 
 def service_of(item: Json) -> str:
+    """Return the object's `app.kubernetes.io/name` label, or ""."""
     return str(item["metadata"].get("labels", {}).get("app.kubernetes.io/name", ""))
 
 

@@ -97,7 +97,7 @@ def request_headers(login: str = "", mark: str = "1") -> dict[str, str]:
 
 
 def add_cache_buster(url: str) -> str:
-    """Add a random parameter to the URL, because Cloudflare ignores a client's Cache-Control."""
+    """Return the URL with a random parameter, as Cloudflare ignores a client's Cache-Control."""
     separator = "&" if "?" in url else "?"
     return f"{url}{separator}honeydue-check={secrets.token_hex(6)}"
 
@@ -146,6 +146,7 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
 
 
 def _judge_rejected_login(check: UrlCheck, response: UrlResponse) -> Verdict:
+    """Return an `unchecked` verdict, not an error, with advice on renewing the login."""
     fix = f"{suggest_setting_the_login()} && {suggest.ops('deploy --settings-only')}"
     if response.first in (401, 403):
         seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"

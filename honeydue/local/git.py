@@ -36,7 +36,10 @@ def describe(project: Path) -> ProjectCode:
 
 
 def is_unchanged_since(project: Path, commit: str) -> bool:
-    """Return True if git shows that only stack files differ from this commit."""
+    """Return True if git shows that only stack files differ from this commit.
+
+    Uncommitted changes to other files count as a difference, and so does a failure of git.
+    """
     _, uncommitted = describe(project)
     if not commit or uncommitted is not False:
         return False

@@ -71,7 +71,11 @@ def commits_beyond(folder: Path, commit: str, other: str, *options: str) -> list
 
 
 def find_missing(folder: Path, running: str, target: str) -> Missing:
-    """Return the commits of `running` that change the folder, and that `target` may not have."""
+    """Return the commits of `running` that change the folder, and that `target` may not have.
+
+    If `target` is an ancestor of `running`, every later commit except merges is lost, whichever
+    files it changes.
+    """
     base = run_git(folder, "merge-base", running, target).strip()
     if base.startswith(target) and (newer := commits_beyond(folder, running, base, "--no-merges")):
         return Missing(lost=newer)
@@ -218,6 +222,7 @@ class _Comparison:
 
 
 def _list_renames(commits: Iterable[Commit]) -> list[FileChange]:
+    """Return the changes in these commits that rename a file."""
     renames: list[FileChange] = []
     for commit in commits:
         renames += [change for change in commit.patch if len(change.paths) == 2]
@@ -235,7 +240,10 @@ def _list_added_text(commits: Iterable[Commit]) -> set[str]:
 
 
 def _has_words(line: str) -> bool:
-    """Blank lines and brackets occur in any edit, so they do not show where it comes from."""
+    """Return True if the line has a letter or a digit.
+
+    Blank lines and brackets occur in any edit, so they do not show where it comes from.
+    """
     return any(map(str.isalnum, line))
 
 

@@ -44,6 +44,7 @@ class Hunk(NamedTuple):
     removed: Counter[str]
 
     def touches(self, other: "Hunk") -> bool:
+        """Return True if the two hunks overlap or are adjacent in the new file."""
         return self.start <= other.end and other.start <= self.end
 
 
@@ -111,6 +112,7 @@ def read_patches(
 
 
 def run_git(folder: Path, *arguments: str, stdin: str = "") -> str:
+    """Run git in the folder, and return its output. Raises CalledProcessError if it fails."""
     command = ("git", "-C", str(folder), "-c", "core.quotePath=true", *arguments)
     done = run(*command, stdin=stdin.encode(), variables={"GIT_DIFF_OPTS": ""})
     done.check_returncode()
@@ -162,5 +164,8 @@ def _parse_hunk(text: str) -> Hunk:
 
 
 def _unquote(path: str) -> str:
-    """Git quotes an unusual path with the escapes of C, which are those of Python's bytes."""
+    """Return a path from git's output without its quotes and escapes.
+
+    Git quotes an unusual path with the escapes of C, which are those of Python's bytes.
+    """
     return os.fsdecode(literal_eval(f"b{path}")) if path.startswith('"') else path

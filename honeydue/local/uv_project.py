@@ -45,6 +45,9 @@ def find_unsynced(folder: Path) -> str:
     """Return the name of a package that is installed differently than uv.lock pins it, or "".
 
     `uv sync --check` is not used, because it may need the network, and a rollback must not.
+
+    A pinned package that is not installed at all is not reported. In a clone, the result is always
+    "".
     """
     if (source := installation.source()) is None:
         return ""
@@ -76,7 +79,10 @@ def _has_other_code(
 
 
 def _read_toml(file: Path) -> dict[str, Any]:
-    """Return {} for a missing or damaged file, which uv reports itself when it needs that."""
+    """Parse a TOML file, or return {} if it is missing or damaged.
+
+    uv reports such a file itself when it needs it.
+    """
     try:
         return tomllib.loads(file.read_text("utf-8"))
     except (OSError, ValueError):

@@ -47,6 +47,7 @@ class Switch(Stored):
 
     @property
     def command(self) -> str:
+        """The `ops database switch` command that resumes this switch."""
         return suggest.ops(
             "database switch",
             sanitize(self.restored),
@@ -58,4 +59,5 @@ class Switch(Stored):
 
     @property
     def has_replaced_data(self) -> bool:
+        """True if this switch has replaced the data, or one that it has superseded may have."""
         return self.follows_another or self.progress >= Progress.DATA_REPLACED

@@ -116,7 +116,10 @@ def describe_kept_data(plan: Plan, target: Revision) -> Iterator[tuple[str, str]
 
 
 def _find_migrating(plan: Plan, run: Revision, settings: Settings) -> list[Service]:
-    """Return the services whose `preDeploy` ran, or whose new image may migrate at startup."""
+    """Return the services whose `preDeploy` ran, or whose image differs from the parent's.
+
+    A new image may migrate at startup.
+    """
     before = next((old.images for old in plan.history.revisions if old.number == run.parent), {})
     return [
         service
@@ -126,7 +129,7 @@ def _find_migrating(plan: Plan, run: Revision, settings: Settings) -> list[Servi
 
 
 def _settings_of(plan: Plan, run: Revision) -> Settings:
-    """Return the run's own settings, or else the plan's."""
+    """Return the run's own settings, or the plan's if those are no longer kept or are invalid."""
     if release := plan.history.releases.get(run.release):
         config = plan.history.config_of(release)
         return _parse_if_valid(plan.settings.stack, config) or plan.settings

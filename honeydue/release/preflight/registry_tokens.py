@@ -18,7 +18,10 @@ from honeydue.release.planning.plan import Plan
 
 
 def check(plan: Plan) -> None:
-    """Raise OpsError if the registry rejects a changed token. Only warn if it is unreachable."""
+    """Raise OpsError if the registry rejects a changed token. Only warn if it is unreachable.
+
+    In a rebuild, a rejected token for pushing is only a warning too.
+    """
     settings = plan.settings
     if not (reader := registry.read_only_credentials(settings)):
         return
@@ -42,6 +45,7 @@ def check(plan: Plan) -> None:
 
 
 def _is_rejected(setting: str, is_allowed: bool | None) -> bool:
+    """Return True if `is_allowed` is False. For None, warn that the registry is unreachable."""
     if is_allowed is None:
         pulumi.log.warn(f"could not check {setting}, because the registry is unreachable")
     return is_allowed is False

@@ -46,7 +46,10 @@ _PLACEMENT: Final = {"affinity", "nodeName", "nodeSelector", "topologySpreadCons
 
 
 def asks_for_more(diff: Diff) -> bool:
-    """Return True if a service or Redis gets more pods, memory or CPU than the deployed release."""
+    """Return True if a service or Redis gets more pods, memory or CPU than the deployed release.
+
+    A new service counts, but a scheduled job does not. The first deploy returns False.
+    """
     if not diff.history.deployed:
         return False
     for resource in _RESOURCES:
@@ -59,7 +62,10 @@ def asks_for_more(diff: Diff) -> bool:
 
 
 def require_room(cluster: Cluster, diff: Diff) -> None:
-    """Raise OpsError if the release's pods cannot all run, even with every declared node Ready."""
+    """Raise OpsError if the release's pods cannot all run, even with every declared node Ready.
+
+    Nothing is checked if the size of a declared node is unknown.
+    """
     nodes = _choose_nodes_to_measure(diff.settings.cluster, cluster.all(Node))
     if not nodes:
         return
@@ -106,7 +112,10 @@ def _group_pods(
 
 
 def _request_of(pod: Any, resource: str) -> Decimal:
-    """Return what a pod spec with the field names of Pulumi's SDK requests."""
+    """Return what a pod spec with the field names of Pulumi's SDK requests.
+
+    Return 0 if the spec is invalid.
+    """
     try:
         return sum_requests(_convert_to_camel_case(pod), resource)
     except (AttributeError, TypeError, ValueError):  # Kubernetes will report the invalid `patch`.
@@ -125,7 +134,7 @@ def _convert_to_camel_case(fields: Manifest) -> Manifest:
 
 
 def _is_unrelated_pod(pod: Pod) -> bool:
-    """Return True for a running pod that is neither a job nor a part of a release."""
+    """Return True for a scheduled pod that is neither a job, terminating, nor part of a release."""
     labels = metadata(pod).labels or {}
     if in_app_namespace(pod) and all(labels.get(key) == OURS[key] for key in OURS):
         return False
@@ -140,6 +149,7 @@ def _is_fixed(pod: Pod) -> bool:
 
 
 def _group_movable_pods(others: Sequence[Pod], resource: str) -> list[PodGroup]:
+    """Return a group of one for each of these pods that could move to another node."""
     return [
         PodGroup(label(pod) or name_of(pod), 1, sum_requests(filled(pod.spec).to_dict(), resource))
         for pod in others
@@ -171,6 +181,10 @@ def _is_reserved(node: Node) -> bool:
 
 
 def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
+    """Return the node's allocatable resource minus its pods that cannot move, but at least 0.
+
+    The movable pods among `others` are not subtracted, because `require_room` places them too.
+    """
     fixed = [filled(pod.spec) for pod in others if node_of(pod) == name_of(node) and _is_fixed(pod)]
     return max(measure_free_room(node, fixed, resource), Decimal(0))
 

@@ -86,7 +86,10 @@ class Displacement:
         return True
 
     def find_moved(self) -> list[str]:
-        """Return the services that were working, and whose replacement pod is still starting."""
+        """Return the services that were working, and whose replacement pod is still starting.
+
+        The result is empty while a declared node is not Ready.
+        """
         if not self._before:
             return []
         earlier = {uid_of(pod) for pod in self._earlier_pods}
@@ -110,12 +113,18 @@ class Displacement:
         return displaced
 
     def _are_all_nodes_ready(self) -> bool:
-        """Return False while a node is missing. The primary service is then meant to go first."""
+        """Return True if every declared node is Ready.
+
+        While one is missing, the primary service is meant to go first.
+        """
         ready = {name_of(node) for node in self._cluster.all(Node) if is_true(node, "Ready")}
         return all(node.name in ready for node in self._plan.settings.cluster.nodes)
 
     def _has_exiting_pods(self, pods: Iterable[Pod], now: float) -> bool:
-        """Return True if a terminating pod will still free its room. An upload can keep it long."""
+        """Return True if a terminating pod will still free its room. An upload can keep it long.
+
+        This also notes when each pod was first seen terminating, from which its deadline counts.
+        """
         deadlines = []
         for pod in filter(is_terminating, pods):
             since = self._terminating_since.setdefault(name_of(pod), now)
@@ -124,6 +133,7 @@ class Displacement:
 
 
 def _count_scheduled(pods: Iterable[Pod]) -> Counter[str]:
+    """Count the pods that have a node and are not terminating, for each service."""
     return Counter(label(pod) for pod in pods if node_of(pod) and not is_terminating(pod))
 
 

@@ -48,6 +48,7 @@ def was_whole(cluster: Kubernetes, old_pods: Sequence[Pod], check: UrlCheck) -> 
 
 
 def _visit_url(cluster: Kubernetes, pod: Pod, check: UrlCheck) -> Visit:
+    """Request the URL from this pod, without the login, and also its files if it is a page."""
     check = replace(check, header="")
     transport = _PodTransport(cluster, pod, check)
     try:

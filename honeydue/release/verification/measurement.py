@@ -45,6 +45,7 @@ class Measurement:
         )
 
     def _note(self, line: str) -> None:
+        """Keep a line of progress for `result`. Raises CancelledError once the block was left."""
         if self._is_abandoned.is_set():
             raise futures.CancelledError
         self._line = line

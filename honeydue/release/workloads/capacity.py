@@ -73,7 +73,11 @@ def measure_free_room(node: Node, pods: Iterable[PodSpec], resource: str) -> Dec
 
 
 def has_room(cluster: Cluster, pod: PodSpec, replicas: int) -> bool:
-    """Return True if each usable node can add its share of these pods. Raises OpsError."""
+    """Return True if each usable node can add its share of these pods. Raises OpsError.
+
+    Every untainted node must fit its share, or all `replicas` if the pod selects its nodes. Pods
+    that are not scheduled yet count on every node.
+    """
     listed = cluster.all(Node)
     nodes = [node for node in listed if not filled(node.spec).taints] or listed
     present = cluster.all(Pod, ALL_NAMESPACES)

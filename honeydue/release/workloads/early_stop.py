@@ -68,6 +68,7 @@ class EarlyStop:
             )
 
     def _stop(self, old: list[ReplicaSet]) -> None:
+        """Scale these ReplicaSets to zero, unless one pod may not cope with all requests."""
         if not old:
             return
         if reason := why_one_pod_may_not_do(self._cluster):

@@ -43,5 +43,5 @@ def scale(cluster: Cluster, workload: Workload, replicas: int, **fields: Any) ->
 
 
 def is_a_service(workload: Workload) -> bool:
-    """Return False for Redis, and for the backup jobs of any database."""
+    """Return True for any workload except Redis, the backup jobs and other reserved names."""
     return name_of(workload) not in RESERVED and label(workload) != DATABASE
