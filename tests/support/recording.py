@@ -14,7 +14,6 @@ ignoreChanges, dependencies …), so this listens one layer lower, at the resour
 from __future__ import annotations
 
 import asyncio
-import copy
 import logging
 import pickle
 import threading
@@ -31,7 +30,9 @@ import yaml
 from google.protobuf import json_format, struct_pb2
 from pulumi.runtime import mocks, rpc
 from pulumi.runtime import settings as runtime_settings
-from pulumi.runtime.proto import resource_pb2, source_pb2
+from pulumi.runtime.proto import resource_pb2
+
+from tests.support.sdk_shortcuts import sdk_shortcuts
 
 Properties = dict[str, Any]
 Outputs = Callable[["Recorded"], Mapping[str, Any]]
@@ -294,39 +295,9 @@ def record(
 
     # A thread has its own copy of the SDK's settings. It also has a short call stack, which the SDK
     # serializes for every resource.
-    with _sdk_shortcuts(), _cached_yaml(), ThreadPoolExecutor(1) as thread:
+    with sdk_shortcuts(), _cached_yaml(), ThreadPoolExecutor(1) as thread:
         thread.submit(run_with_mocks).result()
     return recording
-
-
-@contextmanager
-def _sdk_shortcuts() -> Iterator[None]:
-    """Skip work of the SDK that is slow, and has no effect on what a program declares.
-
-    It would create several outputs and tasks for each item within plain data, such as a pod's
-    spec. It would also collect a stack trace for each resource, which a recording omits.
-    """
-    from_input = pulumi.Output.from_input
-
-    def from_input_at_once(value: Any) -> pulumi.Output[Any]:
-        if _is_plain_data(value):
-            return pulumi.Output._from_input_shallow(copy.deepcopy(value))
-        return from_input(value)
-
-    with (
-        mock.patch.object(pulumi.Output, "from_input", staticmethod(from_input_at_once)),
-        mock.patch("pulumi.runtime.resource._get_stack_trace", source_pb2.StackTrace),
-    ):
-        yield
-
-
-def _is_plain_data(value: Any) -> bool:
-    """Return True if the value is JSON, without any output, awaitable or input type within."""
-    if type(value) is dict:
-        return all(type(key) is str and _is_plain_data(item) for key, item in value.items())
-    if type(value) is list:
-        return all(map(_is_plain_data, value))
-    return value is None or type(value) in (str, int, float, bool)
 
 
 @contextmanager
