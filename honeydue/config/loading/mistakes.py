@@ -55,7 +55,7 @@ def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
     yield from spelling.find_errors(given, spelled)
     yield from limits.find_errors(given)
     yield from _check_name_secure(given, spelled)
-    yield from _check_keys_of_move(given)
+    yield from _check_unknown_move_fields(given)
     zone = str(value(given, "dns.zone"))
     for place, setting in leaves(given):
         if not isinstance(setting, str):
@@ -90,7 +90,7 @@ def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
             yield Error(place, NOT_ENCRYPTED)
 
 
-def _check_keys_of_move(given: Config) -> Iterator[Error]:
+def _check_unknown_move_fields(given: Config) -> Iterator[Error]:
     """Yield an error for each unknown key of `honeydue:move`, which its model ignores."""
     if isinstance(move := given.get("move"), dict):
         for name in move.keys() - {*Move.model_fields, *RETIRED_KEYS}:

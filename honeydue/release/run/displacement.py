@@ -54,7 +54,7 @@ class Displacement:
         if not plan.checks_capacity:
             return
         self._earlier_pods = self._cluster.all(Pod)
-        scheduled = _count_scheduled(self._earlier_pods)
+        scheduled = _count_scheduled_by_service(self._earlier_pods)
         # An unfinished attempt at the same deploy may already have displaced a service.
         is_a_retry = plan.history.unfinished and asks_for_more(plan.diff)
         for name, service in plan.diff.deployed_services.items():
@@ -103,7 +103,7 @@ class Displacement:
 
     def _find_displaced(self, pods: Collection[Pod]) -> dict[str, str]:
         """Return the scheduler's message for each service that has lost a pod for lack of room."""
-        scheduled, displaced = _count_scheduled(pods), {}
+        scheduled, displaced = _count_scheduled_by_service(pods), {}
         for pod in pods:
             name, scheduling = label(pod), condition(pod, "PodScheduled")
             if node_of(pod) or not scheduling or scheduled[name] >= self._before.get(name, 0):
@@ -132,7 +132,7 @@ class Displacement:
         return any(now < deadline + EXIT_SECONDS for deadline in deadlines)
 
 
-def _count_scheduled(pods: Iterable[Pod]) -> Counter[str]:
+def _count_scheduled_by_service(pods: Iterable[Pod]) -> Counter[str]:
     """Count the pods that have a node and are not terminating, for each service."""
     return Counter(label(pod) for pod in pods if node_of(pod) and not is_terminating(pod))
 

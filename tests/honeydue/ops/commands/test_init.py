@@ -215,7 +215,7 @@ def test_init_only_warns_of_each_missing_cloudflare_permission(
     stack = mock.Mock()
     stack.settings.zone, stack.settings.written = "", dict
     stack.settings.cloudflare_token = answers.ask_for_cloudflare_token()
-    assert answers.zone_id(stack) in ZONES
+    assert answers.choose_and_save_zone(stack) in ZONES
     output = capsys.readouterr().out
     assert "not a valid Cloudflare token" in output
     assert "may be missing the permission DNS Edit, SSL and Certificates Edit" in output

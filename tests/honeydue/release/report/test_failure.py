@@ -16,10 +16,10 @@ PROGRAM = """
 import select, sys, threading
 from types import SimpleNamespace
 from honeydue.release.history.history import History
-from honeydue.release.report.pulumi_up import warn_if_stopped_early
+from honeydue.release.report.pulumi_up import install_interruption_warning
 
 history = History.model_validate_json(sys.argv[1])
-warn_if_stopped_early(SimpleNamespace(recorder=SimpleNamespace(history=history)))
+install_interruption_warning(SimpleNamespace(recorder=SimpleNamespace(history=history)))
 try:
     print("started", flush=True)
     # Python would not handle a signal that arrives just before a blocking read.
