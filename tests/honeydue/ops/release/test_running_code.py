@@ -23,18 +23,6 @@ from tests.support.fake_switch import Damaged
 from tests.support.fake_workloads import add_deployment
 
 
-@pytest.fixture
-def program(prod: FakeProduction) -> FakeProgram:
-    return FakeProgram(prod)
-
-
-@pytest.fixture
-def app(tmp_path: Path, program: FakeProgram) -> Repository:
-    app = Repository(tmp_path / "the app")
-    program.up({"release": app.commit("Begin", tasks="1"), "app.path": str(app.folder)})
-    return app
-
-
 def paste(prod: FakeProduction) -> None:
     (command,) = re.findall(r": (git -C .*)", prod.output)
     subprocess.run(command, shell=True, check=True, stdin=subprocess.DEVNULL)

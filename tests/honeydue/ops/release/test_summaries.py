@@ -18,18 +18,6 @@ from tests.support.fake_program import FakeProgram
 
 
 @pytest.fixture
-def program(prod: FakeProduction) -> FakeProgram:
-    return FakeProgram(prod)
-
-
-@pytest.fixture
-def app(tmp_path: Path, program: FakeProgram) -> Repository:
-    app = Repository(tmp_path / "the app")
-    program.up({"release": app.commit("Begin", tasks="1"), "app.path": str(app.folder)})
-    return app
-
-
-@pytest.fixture
 def web(tmp_path: Path, program: FakeProgram) -> Repository:
     web = Repository(tmp_path / "web")
     build = {"path": str(web.folder), "commit": web.commit("Draw a page", page="1")}
