@@ -27,10 +27,12 @@ def describe(project: Path) -> ProjectCode:
     git = ["git", "--no-optional-locks", "-C", str(project)]
     try:
         head = run(*git, "rev-parse", "HEAD")
+        if head.returncode:
+            return ProjectCode("", None)
         status = run(*git, "status", "--porcelain", "-unormal", "--", *_WITHOUT_STACK_FILES)
     except (OpsError, OSError):
         return ProjectCode("", None)
-    if head.returncode or status.returncode:
+    if status.returncode:
         return ProjectCode("", None)
     return ProjectCode(head.stdout.strip(), bool(status.stdout))
 
