@@ -99,13 +99,21 @@ def describe_kept_data(plan: Plan, target: Revision) -> Iterator[tuple[str, str]
     A switch replaces only the main database, so these lines apply to it too.
     """
     first = next(run for run in plan.history.ancestry(target) if not run.source)
-    names: set[str] = set()
+    # Validating settings is slow, so the runs that share theirs are taken together. Those whose
+    # release is no longer kept all get the plan's settings.
+    runs_by_release: dict[int | None, list[Revision]] = {}
     for run in plan.history.revisions:
         if run.number > first.number and run.has_started and not run.source:
-            settings = _settings_of(plan, run)
-            names.update(
-                databases.list_other_databases(_find_migrating(plan, run, settings), settings)
-            )
+            release = run.release if run.release in plan.history.releases else None
+            runs_by_release.setdefault(release, []).append(run)
+
+    names: set[str] = set()
+    for runs in runs_by_release.values():
+        settings = _settings_of(plan, runs[0])
+        migrating: dict[str, Service] = {}
+        for run in runs:
+            migrating |= {service.name: service for service in _find_migrating(plan, run, settings)}
+        names.update(databases.list_other_databases(list(migrating.values()), settings))
     if names:
         listed = ", ".join(sorted(names))
         yield "data", f"other databases keep today's data, with any later migration: {listed}"

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from honeydue.config.commits import exclude_commits
+from honeydue.config.loading.parsing import parse
 from honeydue.release.planning import targets
 from honeydue.release.report.summary import summarize
 from tests.support.releases import FIRST, Production, after, edited
@@ -59,6 +60,23 @@ def steps_to_plan(production: Production) -> int:
 def test_four_times_the_history_takes_at_most_four_times_the_steps(shape: str) -> None:
     short, long = (steps_to_plan(history_of(length, shape)) for length in (30, 120))
     assert long < 4.2 * short
+
+
+def test_a_rollback_validates_each_release_once_however_many_revisions_it_undoes() -> None:
+    def count_validations(length: int) -> int:
+        history = history_of(length, "failures").history
+        started = [run.model_copy(update={"has_started": True}) for run in history.revisions]
+        production = Production(history.model_copy(update={"revisions": started}))
+        plan = production.plan_rollback()
+        calls = count()
+        sys.setprofile(lambda frame, *_: frame.f_code is parse.__code__ and next(calls))
+        try:
+            summarize(plan)
+        finally:
+            sys.setprofile(None)
+        return next(calls)
+
+    assert count_validations(120) == count_validations(30) > 0
 
 
 def test_commits_match_at_any_length_from_seven_digits() -> None:
