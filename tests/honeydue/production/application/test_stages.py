@@ -26,7 +26,7 @@ import pulumi
 from honeydue.clients.pulumi.internals import hide_abandoned_program, value_of
 from honeydue.errors import OpsError
 from honeydue.production.stages import Stage, Stages
-from honeydue.release.run.progress import progress
+from honeydue.release.run.progress import make_progress_reporter
 
 mode = os.environ["MODE"]
 
@@ -39,7 +39,7 @@ def steps(stages):
         roll_out(stages, "a")
     pathlib.Path(os.environ["MARK"]).write_text(mode)
     while mode == "hangs":
-        progress()("waiting")
+        make_progress_reporter()("waiting")
         time.sleep(0.1)
     if mode == "fails":
         raise OpsError("the migration failed")
