@@ -167,6 +167,16 @@ def test_the_copy_makes_a_full_redis_evict_nothing_and_leaves_its_limit(
     assert all(limit in redis.execute("CONFIG", "GET", "maxmemory") for redis in sides)
 
 
+@pytest.mark.parametrize("name", ["old", "new"])
+def test_a_redis_whose_limit_cannot_be_raised_is_refused_before_the_pause(
+    prod: FakeProduction, clusters: TwoClusters, name: str
+) -> None:
+    redis = getattr(clusters, name).redis
+    redis.execute("CONFIG", "SET", "maxmemory", "40mb")
+    redis.execute("ACL", "SETUSER", "default", "-config")
+    refuses(prod, clusters, "move --yes", "config|set")
+
+
 @pytest.mark.gate
 @pytest.mark.parametrize("back", [False, True])
 @pytest.mark.parametrize("is_reversed", [False, True])
