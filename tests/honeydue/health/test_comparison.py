@@ -107,7 +107,7 @@ GOOD: Final[dict[str, Behaviour]] = {
 }
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.sampled
 def test_under_one_percent_of_good_releases_are_rejected() -> None:
     seeds = sampling.seeds(40 * len(GOOD))
@@ -119,7 +119,7 @@ def test_under_one_percent_of_good_releases_are_rejected() -> None:
 @pytest.mark.parametrize(
     ("response", "limit"), [(FAILED, 8), (REFUSED, 8), (HANGS, 12), (("slow", 8, "/tasks"), 20)]
 )
-@pytest.mark.gate
+@pytest.mark.simulation
 def test_the_canary_rejects_a_bad_release_after_a_few_requests(
     response: Response, limit: int, period: int
 ) -> None:
@@ -132,7 +132,7 @@ def test_the_canary_rejects_a_bad_release_after_a_few_requests(
 
 
 @pytest.mark.parametrize(("response", "rate"), [(FAILED, 0.2), (HANGS, 0.5)])
-@pytest.mark.gate
+@pytest.mark.simulation
 def test_the_canary_rejects_a_partly_broken_release(response: Response, rate: float) -> None:
     def behave(_: float, is_new: bool, chance: random.Random) -> Response:
         return response if is_new and chance.random() < rate else OK
@@ -147,7 +147,7 @@ def test_without_old_pods_only_failures_reject_a_canary(response: Response) -> N
 
 
 @pytest.mark.parametrize(("response", "rate"), [(FAILED, 1), (FAILED, 0.3)])
-@pytest.mark.gate
+@pytest.mark.simulation
 def test_a_migration_that_breaks_old_and_new_pods_is_rejected(
     response: Response, rate: float
 ) -> None:
@@ -161,7 +161,7 @@ def test_a_migration_that_breaks_old_and_new_pods_is_rejected(
     ("per_second", "behave"),
     [(0.05, lambda *_: OK), (3, lambda _, is_new, chance: noisy(chance) if is_new else FAILED)],
 )
-@pytest.mark.gate
+@pytest.mark.simulation
 def test_neither_a_quiet_service_nor_a_fix_waits_for_the_canary(
     per_second: float, behave: Behaviour
 ) -> None:
@@ -293,7 +293,7 @@ def rejects_a_quiet_release(seed: int, sessions_an_hour: int) -> bool:
     return verdict != "promote" or baseline.rejects(new + between(second, max(second + 40, 60)))
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.sampled
 @pytest.mark.parametrize("sessions_an_hour", [0, 10, 100])
 def test_a_quiet_production_rejects_under_one_percent_of_good_releases(

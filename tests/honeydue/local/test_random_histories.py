@@ -195,7 +195,7 @@ class Developer:
         return list(deploys.values())
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.sampled
 def test_no_loss_is_missed_and_most_kept_changes_pass(tmp_path: Path) -> None:
     seeds: dict[tuple[str, str], list[str]] = defaultdict(list)

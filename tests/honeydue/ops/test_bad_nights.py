@@ -637,7 +637,7 @@ def test_the_health_is_unknown_while_a_part_of_a_failed_deploy_is_live(
     assert "prod: unknown" in operator.status()
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.parametrize("beginning", [*((name,) for name in EVENTS), *PAIRS], ids="; ".join)
 def test_no_continuation_breaks_a_rule(operator: Operator, beginning: Sequence[str]) -> None:
     assert list(continuations(operator, beginning)) == []

@@ -557,7 +557,7 @@ def test_the_invariants_hold_on_a_bad_day(names: Sequence[str]) -> None:
     play(names)
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.sampled
 def test_the_invariants_hold_for_an_event_among_outages() -> None:
     for names in sampling.cases(list(product(OUTAGES, MORE, OUTAGES, OUTAGES)), 100):
@@ -570,7 +570,7 @@ def test_the_invariants_hold_for_a_sample_of_the_pairs() -> None:
         play(pair)
 
 
-@pytest.mark.gate
+@pytest.mark.simulation
 @pytest.mark.sampled
 @sampling.examples(40)
 @hypothesis.given(strategies.lists(strategies.sampled_from(list(MORE)), min_size=3, max_size=10))
