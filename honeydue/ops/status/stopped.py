@@ -18,18 +18,20 @@ def check(readings: Readings) -> Iterator[Line]:
     configs: list[Config] = [release.settings for release in history.releases_of(history.kept)]
     if not configs:
         configs = [stack.settings.written()]
+    services = _services_as_written(stack.name, configs[-1])
+    public, has_the_setting = stopped_sites(services), changes.is_site_stopped(configs[-1])
+    if not public and not has_the_setting:
+        return  # This spares a running site the time for reading every earlier release.
+
     oldest_first = [_services_as_written(stack.name, config) for config in configs]
     edits = [_command_to_start(name, oldest_first) for name in _stopped_with_the_site(oldest_first)]
-
-    if changes.is_site_stopped(configs[-1]):
+    if has_the_setting:
         about, cause = "the site", f"`{STOPPED}` is true"
-        if any(service.hosts and not service.is_stopped for service in oldest_first[-1].values()):
+        if any(service.hosts and not service.is_stopped for service in services.values()):
             edits = []  # The site runs without the setting, so other stops have their own reasons.
         edits.insert(0, suggest.pulumi("config rm", STOPPED))
-    elif public := stopped_sites(oldest_first[-1]):
-        about, cause = ", ".join(public), "the settings have `replicas: 0`"
     else:
-        return
+        about, cause = ", ".join(public), "the settings have `replicas: 0`"
     commands = " && ".join([*edits, suggest.ops("deploy --settings-only")])
     cause += ", and without pods users get error 503"
     yield warning_about(about, "stopped", cause, f"to start it: {commands}", kind=Kind.STOPPED)
