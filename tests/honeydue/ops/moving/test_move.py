@@ -341,6 +341,39 @@ def test_a_failure_in_the_pause_says_that_the_site_is_down_and_how_to_end_that(
     assert getattr(clusters, name).redis.execute("LLEN", QUEUE) == "1"
 
 
+def test_a_redis_that_has_outgrown_the_target_since_the_check_is_not_copied(
+    prod: FakeProduction, clusters: TwoClusters
+) -> None:
+    old, new = clusters.old.redis, clusters.new.redis
+    new.execute("CONFIG", "SET", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru")
+    fill = "for n = 1, 500 do redis.call('SET', n, string.rep('x', 30000)) end"
+    clusters.observe = lambda: old.execute("EVAL", fill, "0")
+    assert prod.ops("move --yes") == Outcome.FAILED
+    assert "may use only 12 MiB" in prod.output
+
+    clusters.observe = lambda: None
+    assert prod.ops(suggested(prod, "to return")) == 0
+    require_finished(clusters, "old")
+    assert old.execute("DBSIZE") == "500"
+
+
+@pytest.mark.parametrize(("back", "source"), [(False, "old"), (True, "new")])
+def test_a_rerun_that_cannot_copy_redis_says_that_the_site_is_down_and_offers_to_return(
+    prod: FakeProduction, clusters: TwoClusters, back: bool, source: str
+) -> None:
+    if back:
+        clusters.move()
+    redis = getattr(clusters, source).redis
+    redis.execute("LPUSH", QUEUE, "task")
+    assert clusters.kill_a_move(after_steps=4, back=back)
+    redis.execute("ACL", "SETUSER", "default", "-eval")
+
+    prod.refuses("move --yes --back" if back else "move --yes", DOWN)
+    assert prod.ops(suggested(prod, "to return")) == 0
+    require_finished(clusters, source)
+    assert redis.execute("LLEN", QUEUE) == "1"
+
+
 @pytest.mark.parametrize("back", [False, True])
 def test_a_rerun_reports_the_whole_pause(
     prod: FakeProduction, clusters: TwoClusters, back: bool
