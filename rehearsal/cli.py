@@ -262,5 +262,5 @@ def behave(
     if kind in STATUSES and kind != "lacks-assets":
         print(
             "The deploy will detect this fault only if the service has a smokeTest or traffic. "
-            "See docs/advanced/rehearsal.md"
+            "See docs/deploying.md#add-a-smoke-test"
         )
