@@ -144,6 +144,20 @@ def test_renaming_a_service_does_not_hide_a_loss(
     prod.refuses(f"deploy {first} --service site --yes", f"{fix} Fix the page")
 
 
+@pytest.mark.parametrize("name", ["web", "site"], ids=["the same service", "a renamed one"])
+def test_a_deploy_of_only_the_settings_is_offered_if_it_keeps_the_code(
+    prod: FakeProduction, program: FakeProgram, tmp_path: Path, name: str
+) -> None:
+    web = Repository(tmp_path / "web")
+    old, fix = web.commit("Add pages", pages="1"), web.commit("Fix pages", pages="2")
+    program.up({"services.web": {"build": {"path": str(web.folder), "commit": fix}}})
+    program.edit({"services.web": None})
+    program.edit({f"services.{name}": {"build": {"path": str(web.folder), "commit": old}}})
+    prod.refuses(f"deploy {old} --service {name} --yes", "lacks these commits")
+    is_offered = "ops deploy --settings-only" in prod.output
+    assert is_offered == (prod.ops("deploy --settings-only --yes") == 0) == (name == "web")
+
+
 def test_the_summary_lists_ten_commits_as_plain_text(
     prod: FakeProduction, program: FakeProgram, app: Repository
 ) -> None:
