@@ -52,6 +52,15 @@ def test_no_key_is_written_through_a_dangling_link(prod, monkeypatch, tmp_path, 
     assert not (tmp_path / "elsewhere").exists()
 
 
+def test_if_no_key_can_be_created_the_cause_is_shown_and_another_is_asked_for(
+    prod, monkeypatch, capsys, other_key
+):
+    prod.install_tool("ssh-keygen", "echo 'Saving key failed: Permission denied' >&2; exit 1")
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{other_key}\n"))
+    assert answers.ssh_key(prod.stack) == other_key.read_text().strip()
+    assert "Permission denied" in " ".join(capsys.readouterr().out.split())
+
+
 def test_a_path_that_lacks_the_slash_after_its_tilde_is_asked_for_again(
     prod, monkeypatch, tmp_path, other_key
 ):
