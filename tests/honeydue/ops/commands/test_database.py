@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from secrets import token_urlsafe
 from types import SimpleNamespace
 from typing import Any
 
@@ -95,6 +96,12 @@ def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
     bucket.add("rows", days=0, note="people has 0 rows, and had 100")
     assert list(bucket.findings(days=30)) == ["the database: lost rows"]
 
+    another = DatabaseBackups.model_validate(BACKUPS | {"password": token_urlsafe(32)})
+    bucket.stack.settings.backups = another
+    with pytest.raises(OpsError, match=r"^wrong password for the backups") as error:
+        bucket.findings(days=30)
+    assert error.value.fix.endswith("--secret --path honeydue:database.backups.password")
+
 
 def test_status_does_not_wait_for_an_unreachable_bucket(
     bucket: Bucket, monkeypatch: pytest.MonkeyPatch
@@ -103,6 +110,28 @@ def test_status_does_not_wait_for_an_unreachable_bucket(
     monkeypatch.setenv("HONEYDUE_S3", "http://127.0.0.1:1")
     with pytest.raises(OpsError, match="bucket is unreachable"):
         bucket.findings(days=30)
+
+
+@pytest.mark.parametrize(
+    "output",
+    ["Fatal: CAUSE", '{"message_type":"exit_error","code":1,"message":"Fatal: CAUSE"}'],
+    ids=["restic 0.17", "restic 0.18"],
+)
+def test_restics_error_is_shown_as_text_without_the_key(prod: FakeProduction, output: str) -> None:
+    Jobs(prod)
+    line = output.replace("CAUSE", f"The key {BACKUPS['accessKey']} is not valid")
+    prod.install_tool("restic", f"echo '{line}' >&2; exit 1")
+    prod.refuses("database list", "restic: Fatal: The key [secret] is not valid\n")
+
+
+def test_an_outage_after_the_first_request_still_counts_as_unreachable(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Jobs(prod)
+    monkeypatch.setattr(backups, "TIMEOUT_SECONDS", 1)
+    retry = "Stat(<config/>) returned error, retrying after 1.1s: Stat: 503 Service Unavailable"
+    prod.install_tool("restic", f"echo '{retry}' >&2; exec sleep 60")
+    prod.refuses("database list", "bucket is unreachable")
 
 
 def test_a_new_bucket_is_not_mistaken_for_deleted_backups(prod: FakeProduction) -> None:
