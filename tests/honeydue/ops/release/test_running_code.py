@@ -120,6 +120,21 @@ def test_an_interrupted_fix_counts_while_the_cluster_is_unreachable(
     assert f"lacks these commits:\n  {fix} Fix tasks\n" in prod.output
 
 
+def test_the_interrupted_deploy_of_a_renamed_service_is_finished_with_its_own_commit(
+    prod: FakeProduction, program: FakeProgram, app: Repository, tmp_path: Path
+) -> None:
+    web = Repository(tmp_path / "web")
+    first, fix = web.commit("Begin", page="1"), web.commit("Fix the page", page="2")
+    service = {"build": {"path": str(web.folder), "commit": first}}
+    program.up({"services.web": service})
+    program.ends[app.head] = "is killed"
+    prod.ops(f"deploy {fix} --service web --yes --no-rollback")
+    program.edit({"services.web": None, "services.site": service})
+    prod.crash(*NODES)
+    prod.ops("deploy --settings-only --dry-run")
+    assert f"to finish that deploy: ops deploy {fix} --service site" in prod.output
+
+
 def test_a_database_switch_drops_an_interrupted_fix_only_with_consent(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -144,6 +159,18 @@ def test_renaming_a_service_does_not_hide_a_loss(
     prod.refuses(f"deploy {first} --service site --yes", f"{fix} Fix the page")
 
 
+def test_another_service_of_its_repository_does_not_hide_a_renamed_ones_loss(
+    prod: FakeProduction, program: FakeProgram, tmp_path: Path
+) -> None:
+    web = Repository(tmp_path / "web")
+    first, fix = web.commit("Begin", page="1"), web.commit("Fix the page", page="2")
+    fixed = {"build": {"path": str(web.folder), "commit": fix}}
+    program.up({"services.docs": fixed, "services.web": fixed})
+    renamed = {"build": {"path": str(web.folder), "commit": first}}
+    program.edit({"services.web": None, "services.site": renamed})
+    prod.refuses("deploy --settings-only --yes", "site will lose the code")
+
+
 @pytest.mark.parametrize("name", ["web", "site"], ids=["the same service", "a renamed one"])
 def test_a_deploy_of_only_the_settings_is_offered_if_it_keeps_the_code(
     prod: FakeProduction, program: FakeProgram, tmp_path: Path, name: str
@@ -154,6 +181,7 @@ def test_a_deploy_of_only_the_settings_is_offered_if_it_keeps_the_code(
     program.edit({"services.web": None})
     program.edit({f"services.{name}": {"build": {"path": str(web.folder), "commit": old}}})
     prod.refuses(f"deploy {old} --service {name} --yes", "lacks these commits")
+    assert "undo that edit" not in prod.output, "the old commit is also on the command line"
     is_offered = "ops deploy --settings-only" in prod.output
     assert is_offered == (prod.ops("deploy --settings-only --yes") == 0) == (name == "web")
 
