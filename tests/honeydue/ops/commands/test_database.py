@@ -98,7 +98,7 @@ def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
 
     another = DatabaseBackups.model_validate(BACKUPS | {"password": token_urlsafe(32)})
     bucket.stack.settings.backups = another
-    with pytest.raises(OpsError, match=r"^wrong password for the backups") as error:
+    with pytest.raises(OpsError, match=r"^wrong password for .* honeydue-prod") as error:
         bucket.findings(days=30)
     assert error.value.fix.endswith("--secret --path honeydue:database.backups.password")
 
@@ -122,6 +122,14 @@ def test_restics_error_is_shown_as_text_without_the_key(prod: FakeProduction, ou
     line = output.replace("CAUSE", f"The key {BACKUPS['accessKey']} is not valid")
     prod.install_tool("restic", f"echo '{line}' >&2; exit 1")
     prod.refuses("database list", "restic: Fatal: The key [secret] is not valid\n")
+
+
+def test_a_backup_that_restic_skips_is_reported(prod: FakeProduction) -> None:
+    Jobs(prod)
+    skipped = 'Ignoring "dedf038ec749": failed to load snapshot dedf038e: invalid data returned'
+    prod.install_tool("restic", f"echo '{skipped}' >&2; echo []")
+    prod.ops("database list")
+    assert "dedf038e in the bucket's folder honeydue-prod cannot be read" in prod.output
 
 
 def test_an_outage_after_the_first_request_still_counts_as_unreachable(
