@@ -21,6 +21,7 @@ from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.config.models.database import DatabaseBackups
 from honeydue.errors import OpsError
+from honeydue.ops import cli
 from honeydue.ops.vendors import backups
 from honeydue.production.application.database.jobs import RESTORING, restic_variables
 from honeydue.release.history.history import History
@@ -124,12 +125,24 @@ def test_restics_error_is_shown_as_text_without_the_key(prod: FakeProduction, ou
     prod.refuses("database list", "restic: Fatal: The key [secret] is not valid\n")
 
 
-def test_a_backup_that_restic_skips_is_reported(prod: FakeProduction) -> None:
+def test_a_backup_that_restic_skips_is_reported(
+    prod: FakeProduction, capsys: pytest.CaptureFixture[str]
+) -> None:
     Jobs(prod)
     skipped = 'Ignoring "dedf038ec749": failed to load snapshot dedf038e: invalid data returned'
     prod.install_tool("restic", f"echo '{skipped}' >&2; echo []")
     prod.ops("database list")
     assert "dedf038e in the bucket's folder honeydue-prod cannot be read" in prod.output
+
+    FakeProgram(prod).up({})
+    created = datetime.now(UTC).isoformat()
+    job = resource("kubernetes:batch/v1:CronJob", "database-backup", created=created)
+    prod.pulumi.resources.append(job)
+    capsys.readouterr()
+    cli.main(["status", "--json"])  # `prod.ops` would merge the two streams.
+    stdout, stderr = capsys.readouterr()
+    assert "findings" in json.loads(stdout)
+    assert "dedf038e" in stderr
 
 
 def test_an_outage_after_the_first_request_still_counts_as_unreachable(
