@@ -15,6 +15,8 @@ RUNS: Final = 3
 FACTOR: Final = 10
 REVISIONS: Final = 50
 """The length of the usual history."""
+OWN_VARIABLES: Final = 250
+"""How many variables one service of the large production has in its own `environment`."""
 COMMANDS: Final = (
     "ops status",
     "ops releases",
@@ -58,6 +60,8 @@ def enlarge(operator: Operator) -> None:
     service |= {"cpu": "10m", "memory": "64Mi"}
     added = range((FACTOR - 1) * len(settings[SERVICES]))
     change(operator, {f"service{number}": service for number in added})
+    own = {f"OPTION_{number}": f"value {number}" for number in range(OWN_VARIABLES)}
+    change(operator, {"service0": {"environment": own}})
     numbers = range((FACTOR - 1) * len(settings["honeydue:environment"]))
     variables = {f"SETTING_{number}": f"value {number}" for number in numbers}
     operator.edit("honeydue:environment", lambda old: old | variables)

@@ -18,7 +18,7 @@ from honeydue.config.models.other_databases import Address
 from honeydue.config.models.service_config import ALL
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
-from honeydue.config.models.texts import GivenText, expand, list_texts
+from honeydue.config.models.texts import GivenText, expand, expand_variables, list_texts_by_pod
 from honeydue.errors import NEXT_LINE
 
 _OF_A_SHELL: Final = re.compile(
@@ -205,35 +205,30 @@ def find_mentions(other: str, settings: Settings) -> list[str]:
 
 def _find_uses(settings: Settings) -> Iterator[Use]:
     """Yield the addresses of other databases that the plaintext settings have or assemble."""
-    for text in list_texts(settings):
-        if text.kind == "secret":
-            continue
-        values = _list_variables_beside(text, settings)
-        for use in (
-            *_find_whole_addresses(text, values, settings),
-            *_find_parts(text, values, settings),
-        ):
-            # Prisma and others need a URL to build, but a build has no database of its own.
-            is_a_dummy = text.kind == "argument" and use.connection["host"] in _LOOPBACK
-            if not (is_a_dummy or _is_same_database(use.connection, settings.direct_connection)):
-                yield use
+    for pod, texts in list_texts_by_pod(settings):
+        values = expand_variables(pod, settings)
+        for text in texts:
+            if text.kind != "secret":
+                yield from _find_uses_in(text, values, settings)
 
 
-def _list_variables_beside(text: GivenText, settings: Settings) -> dict[str, str]:
-    """Return the variables and secrets of the pod that gets this text, as its container does."""
-    if not (pod := text.service):
-        return settings.environment | settings.secret_values
-    values = settings.values_of(pod)
-    for name, value in pod.environment.items():
-        values[name] = expand(GivenText((), "variable", name, value, pod), settings)
-    return values
+def _find_uses_in(text: GivenText, values: Mapping[str, str], settings: Settings) -> Iterator[Use]:
+    """Yield the addresses of other databases in one text. `values` are its pod's variables."""
+    for use in (
+        *_find_whole_addresses(text, values, settings),
+        *_find_parts(text, values, settings),
+    ):
+        # Prisma and others need a URL to build, but a build has no database of its own.
+        is_a_dummy = text.kind == "argument" and use.connection["host"] in _LOOPBACK
+        if not (is_a_dummy or _is_same_database(use.connection, settings.direct_connection)):
+            yield use
 
 
 def _find_whole_addresses(
     text: GivenText, values: Mapping[str, str], settings: Settings
 ) -> Iterator[Use]:
     """Yield the addresses in a text, but none that it only takes over from another variable."""
-    expanded = expand(text, settings)
+    expanded = expand(text, values)
     names = variables.references(text.value)
     names += [found["braced"] or found["bare"] for found in _OF_A_SHELL.finditer(expanded)]
     referenced = "\n\n".join(values.get(name, "") for name in names if name != text.name)
@@ -260,7 +255,9 @@ def _find_parts(text: GivenText, values: Mapping[str, str], settings: Settings) 
         return
     if pod.is_pre_deploy_job and text.name == "DB_HOST":  # Another rule has the better fix.
         return
-    values = {**values, text.name: expand(text, settings)}
+    if not any(text.name in (name, *ports) for name, ports in _IN_PARTS.items()):
+        return
+    values = {**values, text.name: expand(text, values)}  # A `patch` may override the variable.
     for name, ports in _IN_PARTS.items():
         host = next((variable for variable in ports if variable in values), "")
         is_only_the_host = text.name == host and name not in pod.environment

@@ -1,13 +1,13 @@
 """The rules of mistakes.py about references: each is expanded, or else refused."""
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config.models.base import Error
-from honeydue.config.models.services import Service
+from honeydue.config.models.services import PRE_DEPLOY, Service, with_pre_deploy_jobs
 from honeydue.config.models.settings import Settings
-from honeydue.config.models.texts import GivenText, list_texts
+from honeydue.config.models.texts import GivenText, list_texts_by_pod
 from honeydue.config.models.variables import OF_REDIS, references
 
 _IN_A_PASSWORD: Final = r"([A-Za-z0-9._~!$&'()*+,;=:-]|%[0-9A-Fa-f]{2})*"  # RFC 3986, userinfo
@@ -26,25 +26,44 @@ _INSTEAD: Final = {
 """What to do instead of a reference, by the kind of the text."""
 
 
+class _Workload:
+    """The names of the variables that a service or a `preDeploy` Job gets."""
+
+    def __init__(self, service: Service, settings: Settings) -> None:
+        self.service = service
+        self.shared = set(settings.variables_of(service))
+        self.secrets = set(settings.secret_variables_of(service))
+        self.mounts_no_secret = self.secrets == set(settings.secrets_of(service))
+        self.given = {*self.shared, *self.secrets, *service.environment}
+        if service.port:
+            self.given.add("PORT")
+        if settings.database_ca_of(service):
+            self.given.add("PGSSLROOTCERT")
+
+
 def find_errors(settings: Settings) -> Iterator[Error]:
     """Yield an error for each reference to a variable that will not be expanded as intended."""
-    for text in list_texts(settings):
-        known = _list_known_names(text, settings)
-        yield from _check_compose_syntax(text, known)
-        yield from _check_double_dollars(text)
-        if text.is_expanded:
-            yield from _check_password_in_url(text, settings)
-            yield from _check_unresolved_references(text, settings, known)
-        else:
-            yield from _check_unexpanded_references(text, known)
+    workloads = {
+        pod.name: _Workload(pod, settings) for pod in with_pre_deploy_jobs(settings.services)
+    }
+    for pod, texts in list_texts_by_pod(settings):
+        known = _list_known_names(pod, settings)
+        for text in texts:
+            yield from _check_compose_syntax(text, known)
+            yield from _check_double_dollars(text)
+            if text.is_expanded:
+                yield from _check_password_in_url(text, settings)
+                yield from _check_unresolved_references(text, workloads, known)
+            else:
+                yield from _check_unexpanded_references(text, known)
 
 
-def _list_known_names(text: GivenText, settings: Settings) -> set[str]:
-    """Return the variable names that a text may mean, even those that its pod does not get."""
+def _list_known_names(pod: Service | None, settings: Settings) -> set[str]:
+    """Return the variable names that a pod's texts may mean, even those that it does not get."""
     names = {*settings.environment, *settings.secrets, *OF_REDIS}
-    if text.service:
-        names.update(text.service.environment)
-        if text.service.port:
+    if pod:
+        names.update(pod.environment)
+        if pod.port:
             names.add("PORT")
     return names
 
@@ -109,30 +128,29 @@ def _list_intended_references(text: str, known: Collection[str]) -> list[str]:
 
 
 def _check_unresolved_references(
-    text: GivenText, settings: Settings, known: Collection[str]
+    text: GivenText, workloads: Mapping[str, _Workload], known: Collection[str]
 ) -> Iterator[Error]:
     """Yield an error for each `$(NAME)` whose variable the pods do not get.
 
     Kubernetes leaves a reference as it is if the container has no such variable.
     """
     assert text.service
-    workloads = [text.service]
+    readers = [workloads[text.service.name]]
     pre_deploy = text.service.pre_deploy
     if text.place[2] == "entrypoint" and pre_deploy and not pre_deploy.entrypoint:
-        job = text.service.pre_deploy_job
-        if job:
-            workloads.append(job)  # It inherits the entrypoint.
+        readers.append(workloads[text.service.name + PRE_DEPLOY])  # It inherits the entrypoint.
     for name in _list_intended_references(text.value, known):
-        if not all(_is_given(name, text, workload, settings) for workload in workloads):
+        if not all(_is_given(name, text, workload) for workload in readers):
             cause = f"has $({name}), but the pods get no such variable, so it would stay literal"
             fix = f"add it to the service's `secrets` or `environment`, or write $$({name})"
             yield Error(text.place, cause, fix)
 
 
-def _is_given(name: str, text: GivenText, service: Service, settings: Settings) -> bool:
+def _is_given(name: str, text: GivenText, workload: _Workload) -> bool:
     """Return True if the container has this variable by the time that it expands the text."""
     if name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
         return True
+    service = workload.service
     is_patched = text.place[2] == "patch"
     if is_patched:
         container: Any = service.patch[str(text.place[3])][text.place[4]]
@@ -140,14 +158,8 @@ def _is_given(name: str, text: GivenText, service: Service, settings: Settings) 
             return True
         if container.get("name") != service.service_name:
             return False  # A sidecar gets none of the service's variables.
-    shared, secrets = settings.variables_of(service), settings.secret_variables_of(service)
     if text.kind == "variable" and name == text.name:
         # Only a value from `envFrom` can be extended: see pods.py.
-        is_whole = secrets == settings.secrets_of(service) or text.value == f"$({name})"
-        return name in shared or (name in secrets and is_whole)
-    given = {*shared, *secrets, *service.environment}
-    if service.port:
-        given.add("PORT")
-    if settings.database_ca_of(service):
-        given.add("PGSSLROOTCERT")
-    return name in given or (text.kind == "command" and name in str(service.patch))
+        is_whole = workload.mounts_no_secret or text.value == f"$({name})"
+        return name in workload.shared or (name in workload.secrets and is_whole)
+    return name in workload.given or (text.kind == "command" and name in str(service.patch))

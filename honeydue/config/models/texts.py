@@ -6,6 +6,8 @@ The rules on plaintext secrets, on references and on other databases all judge t
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from graphlib import CycleError
+from itertools import groupby
 from typing import Any, Final, Literal
 
 from honeydue.config.models import variables
@@ -46,22 +48,43 @@ def list_texts(settings: Settings) -> Iterator[GivenText]:
         yield from _list_texts_of_service(service)
 
 
-def expand(text: GivenText, settings: Settings) -> str:
+def list_texts_by_pod(settings: Settings) -> Iterator[tuple[Service | None, list[GivenText]]]:
+    """Yield the texts of `list_texts` in groups with the same `service`, which may recur.
+
+    A rule can thus look up a pod's variables once for a group, and not for each of its texts.
+    """
+    for pod, texts in groupby(list_texts(settings), key=lambda text: text.service):
+        yield pod, list(texts)
+
+
+def expand_variables(pod: Service | None, settings: Settings) -> dict[str, str]:
+    """Return a pod's variables and secrets as its container gets them, or the shared ones for None.
+
+    A reference to a generated value other than PORT, such as `$(REDIS_URL)`, is left as it is.
+    """
+    if not pod:
+        return settings.environment | settings.secret_values
+    values = settings.values_of(pod.model_copy(update={"environment": {}}))
+    if pod.port:
+        values["PORT"] = str(pod.port)
+    try:
+        names = variables.sort_by_references(pod.environment)
+    except CycleError:  # loading/checks.py reports it.
+        return values | pod.environment
+    for name in names:  # In its own value, a name still means the inherited variable.
+        values[name] = variables.expand(pod.environment[name], values)
+    return values
+
+
+def expand(text: GivenText, values: Mapping[str, str]) -> str:
     """Return the text as its pod gets it. The result may contain secrets, so never print it.
 
-    Only a service's variables and commands are expanded. A reference to a generated value other
-    than PORT, such as `$(REDIS_URL)`, is left as it is.
+    `values` are the pod's `expand_variables`. Only a service's variables and commands are expanded.
     """
     if not (text.service and text.is_expanded):
         return text.value
-    service = text.service
-    values = {"PORT": str(service.port)} if service.port else {}
-    inherited = settings.values_of(service.model_copy(update={"environment": {}}))
-    values = inherited | values
-    for name in variables.sort_by_references(service.environment):
-        if text.kind == "variable" and (name, service.environment[name]) == (text.name, text.value):
-            break  # Its own name still means the inherited value.
-        values[name] = variables.expand(service.environment[name], values)
+    if text.kind == "variable" and text.service.environment.get(text.name) == text.value:
+        return values[text.name]
     return variables.expand(text.value, values)
 
 

@@ -1,6 +1,6 @@
 """The list of texts that the rules on secrets, references and databases judge."""
 
-from honeydue.config.models.texts import expand, list_texts
+from honeydue.config.models.texts import expand, expand_variables, list_texts
 from tests.support.sample import settings, with_service
 
 
@@ -35,7 +35,9 @@ def test_a_text_is_expanded_as_kubernetes_does() -> None:
     own = {"A": "$(DB_HOST) $$(B) $(date)", "DB_HOST": "direct.$(DB_HOST)"}
     files = {"/etc/a": {"text": "$(A)"}}
     parsed = settings(with_service("api", environment=own, command=["$(A)"], files=files))
-    expanded = {text.place[2:]: expand(text, parsed) for text in list_texts(parsed)}
+    values = expand_variables(parsed.services["api"], parsed)
+    texts = [text for text in list_texts(parsed) if text.place[:2] == ("services", "api")]
+    expanded = {text.place[2:]: expand(text, values) for text in texts}
     host = f"direct.{parsed.environment['DB_HOST']}"
     assert expanded["environment", "DB_HOST"] == host
     assert expanded["command", 0] == f"{host} $(B) $(date)"
