@@ -31,6 +31,7 @@ PORT_OPTIONS: Final = (
     "forwardedHeaders.trustedIPs",
     "transport.respondingTimeouts.readTimeout",
     "transport.respondingTimeouts.idleTimeout",
+    "transport.lifeCycle.requestAcceptGraceTimeout",
     "transport.lifeCycle.graceTimeOut",
 )
 """The supported options of a Traefik port.
