@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from honeydue.clients.kubernetes.client import HEARTBEAT
+from honeydue.production.alerts.failover import explain_failover_problem
 from tests.honeydue.ops.status import faults
 from tests.support.fake_production import FakeProduction
+from tests.support.fake_program import FakeProgram
+from tests.support.fake_pulumi import secure
 
 
 def warnings(prod: FakeProduction) -> list[str]:
@@ -41,3 +46,18 @@ def test_missing_alerts_are_a_warning_unless_they_are_turned_off(prod: FakeProdu
     assert warnings(prod) == []
     prod.file.write_text(prod.file.read_text().replace('"honeydue:alerts": false,', ""))
     assert len(warnings(prod)) == 1
+
+
+def test_the_alerts_row_says_whether_failover_is_on(prod: FakeProduction) -> None:
+    faults.deploy_alerts(prod)
+    faults.log_round(prod, 0)
+    prod.ops("status")
+    assert re.search(r"(?m)^alerts +on, .*; DNS failover is off$", prod.output)
+
+    FakeProgram(prod).up({"alerts.dnsToken": secure("s3cret" * 7)})
+    prod.ops("status")
+    assert re.search(r"(?m)^alerts +on, .*; DNS failover is on$", prod.output)
+
+    faults.log_round(prod, 0, explain_failover_problem("HTTP 403"))
+    prod.ops("status")
+    assert re.search(r"(?m)^alerts +on, .*; DNS failover is not working$", prod.output)
