@@ -11,7 +11,7 @@ from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError
 from honeydue.health.expiry import k3s_expiry, warn_of_expiries
 from honeydue.health.findings import Finding, Kind, warning_about
-from honeydue.health.nodes import node_warnings
+from honeydue.health.nodes import node_warnings, warn_of_drained_node
 from honeydue.health.pods import TRAEFIK
 from honeydue.local.durations import format_time_ago
 from honeydue.ops.cluster import survey
@@ -79,10 +79,12 @@ def check_maintenance(readings: Readings) -> Iterator[Line]:
 
 
 def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
-    """Warn of the healthy nodes that are cordoned, unless a maintenance plan includes them."""
+    """Warn of drained nodes, and of healthy ones that are cordoned outside a maintenance plan."""
     in_maintenance = readings.maintenance.steps if readings.maintenance else ()
     for node in readings.nodes:
-        if node.cordoned and not node.problem and node.name not in in_maintenance:
+        if node.name in readings.survey.drained:
+            yield warn_of_drained_node(node.name)
+        elif node.cordoned and not node.problem and node.name not in in_maintenance:
             fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
             cause = "no new pods will be scheduled on it"
             yield warning_about(node.name, "cordoned", cause, fix)

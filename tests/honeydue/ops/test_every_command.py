@@ -164,6 +164,12 @@ def lists_the_nodes(prod: FakeProduction) -> Iterator[None]:
 
 
 @contextmanager
+def drains_one_node(prod: FakeProduction) -> Iterator[None]:
+    yield
+    assert (prod.events, prod.in_dns()) == ([], ["honeydue-1", "honeydue-3"])
+
+
+@contextmanager
 def reboots_one_node(prod: FakeProduction) -> Iterator[None]:
     yield
     assert (prod.events, prod.in_dns()) == ([("reboot", "honeydue-2")], NODES)
@@ -232,6 +238,7 @@ EXAMPLES: Final = {
     "database switch": Example("restored --to 2", switches),
     "nodes list": Example("", lists_the_nodes),
     "nodes upgrade": Example(CARRIED.version, upgrades_the_outdated_node),
+    "nodes drain": Example("honeydue-2", drains_one_node),
     "nodes restart": Example("honeydue-2", reboots_one_node),
     "nodes replace": Example("honeydue-2", reinstalls_one_node),
     "repair": Example("", redeploys(operation.Repair())),

@@ -5,6 +5,7 @@ tests/honeydue/ops/cluster/test_node_steps.py tests when a server must not be er
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from typing import Any
@@ -258,6 +259,51 @@ def test_an_upgrade_replaces_only_outdated_traefik_pods_while_their_node_has_no_
 
     outdated = ["honeydue-1", "honeydue-3"]
     assert prod.events == maintained(outdated, "stop Traefik", "Traefik is ready")
+
+
+def test_an_upgrade_finishes_the_update_of_traefik_that_the_new_k3s_brings(
+    prod: FakeProduction,
+) -> None:
+    """The first node has started its Traefik before any other manager could serve the new chart."""
+    add_daemon_set(prod)
+    boot = prod.clouds.datacenter.start.side_effect
+
+    def start(machine: Any) -> None:
+        boot(machine)
+        if machine.name == "honeydue-2":
+            prod.cluster.pods[0]["metadata"]["labels"]["pod-template-generation"] = "1"
+        add_traefik(prod, machine.name)
+
+    prod.clouds.datacenter.start.side_effect = start
+
+    assert prod.ops("nodes upgrade v1.37 --yes") == 0
+
+    assert prod.events[-6:] == maintained(["honeydue-1"], "stop Traefik", "Traefik is ready")
+    assert read_unfinished_plan(prod.cluster) is None
+
+
+def test_an_upgrade_says_if_an_update_of_traefik_is_still_pending(prod: FakeProduction) -> None:
+    prod.cluster.others["jobs/helm-install-traefik"] = {"status": {"active": 1}}
+    assert prod.ops("nodes upgrade v1.37 --yes") == 0
+    assert re.search("Traefik is still pending.*ops nodes upgrade", prod.output, re.DOTALL)
+
+
+def test_the_list_shows_what_runs_on_each_node_and_how_full_it_is(prod: FakeProduction) -> None:
+    memory = {"workingSetBytes": 3.1e9, "availableBytes": 4.8e9}
+    disk = {"capacityBytes": 80e9, "availableBytes": 64e9}
+    prod.cluster.others["stats/summary"] = json.dumps({"node": {"memory": memory, "fs": disk}})
+    for number, service in enumerate(["api", "redis", "api"]):
+        prod.cluster.pods.append(pod(f"{service}-{number}", "honeydue-1", **{NAME: service}))
+    assert prod.ops("nodes drain honeydue-2 --yes") == 0
+    prod.power_off("honeydue-2")
+
+    assert prod.ops("nodes list") == 0
+
+    assert re.search(r"honeydue-1 +healthy +3.1/7.9 GB +16/80 GB", prod.output)
+    assert re.search(r"honeydue-2 +drained +- +-", prod.output)
+    assert "honeydue-1: api (2), redis\n" in prod.output
+    assert "honeydue-3: none\n" in prod.output
+    assert max(map(len, prod.output.splitlines())) <= 80
 
 
 def test_an_upgrade_installs_and_records_the_newest_release_with_its_own_checksum(

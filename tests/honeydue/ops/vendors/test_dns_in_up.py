@@ -15,12 +15,14 @@ from tests.support.fake_cluster import NO_RESPONSE
 from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
 
 
-def out_of_dns(prod: FakeProduction, not_ready: str = "", *, is_rollback: bool = False) -> set[str]:
+def out_of_dns(
+    prod: FakeProduction, not_ready: str = "", *, cordoned: str = "", is_rollback: bool = False
+) -> set[str]:
     settings = prod.stack.settings.checked()
     previous = prod.stack.backend.state()
     servers = plan_servers(settings.cluster, previous, is_frozen=is_rollback)
     readiness = {name: name != not_ready for name in NODES}
-    return nodes_out_of_dns(settings, previous, servers, readiness)
+    return nodes_out_of_dns(settings, previous, servers, readiness, cordoned.split())
 
 
 def test_an_unready_node_leaves_dns_unless_cloudflare_is_down(prod: FakeProduction) -> None:
@@ -71,3 +73,24 @@ def test_a_server_that_never_joined_stays_out_unless_the_run_waits_for_it(
     joined = {name: planned.existing[name] for name in ("honeydue-1", "honeydue-3")}
     servers, readiness = replace(planned, joined=joined), dict.fromkeys(joined, True)
     assert nodes_out_of_dns(settings, previous, servers, readiness) == expected
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_drained_node_stays_out_although_it_is_ready(
+    prod: FakeProduction, is_rollback: bool
+) -> None:
+    prod.park("honeydue-2")  # Pulumi's state does not know that.
+    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
+    del prod.network.apps[CLOUDFLARE]
+    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
+
+
+def test_a_cordon_alone_takes_no_node_out(prod: FakeProduction) -> None:
+    assert out_of_dns(prod, cordoned="honeydue-2") == set()
+
+
+def test_a_drained_node_serves_if_no_other_can(prod: FakeProduction) -> None:
+    prod.park("honeydue-2")
+    for name in ("honeydue-1", "honeydue-3"):
+        prod.pulumi.resources.remove(prod.pulumi.named(name))
+    assert out_of_dns(prod, cordoned="honeydue-2") == {"honeydue-1", "honeydue-3"}

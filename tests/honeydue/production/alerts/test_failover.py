@@ -42,6 +42,9 @@ class Production(World):
             config, self.get, DnsFailover(TOKEN, ZONE, "prod", f"{url}/client/v4")
         )
 
+    def remove_the_token(self) -> None:
+        self.monitor = Monitor(replace(CONFIG, nodes=NODES, hosts=[HOST]), self.get)
+
     def recover(self, name: str) -> None:
         self.nodes[name]["status"] = READY | {"nodeInfo": {"kubeletVersion": "v1.36.6"}}
         address = {"type": "ExternalIP", "address": f"192.0.2.{name[-1]}"}
@@ -214,3 +217,42 @@ def test_a_rollback_never_brings_back_an_old_token(token: str | None, end: End) 
     file = edited(FIRST, {"release": "bbbbbbb", "alerts": urls, "alerts.dnsToken": token})
     deployed = deployed.run(deployed.plan(file), end)
     assert deployed.plan_rollback().settings.dns_token == (token or "")
+
+
+@pytest.mark.parametrize("has_token", [True, False])
+def test_a_drained_node_is_a_warning_even_while_it_is_off(
+    production: Production, has_token: bool
+) -> None:
+    if not has_token:
+        production.remove_the_token()
+    production.nodes["node-2"]["spec"] = {"unschedulable": True}
+    production.park("node-2")
+    for change in (production.recover, production.fail):
+        change("node-2")
+        (problem,) = production.round().values()
+        assert (problem.symptom, problem.critical) == ("drained", False)
+        assert problem.fix == "ops nodes restart node-2"
+        assert production.in_dns == {"node-1", "node-3"}
+
+
+@pytest.mark.parametrize("has_token", [True, False])
+def test_a_cordon_with_kubectl_does_not_excuse_a_dead_node(
+    production: Production, has_token: bool
+) -> None:
+    if not has_token:
+        production.remove_the_token()
+    node = production.nodes["node-2"]
+    node["spec"] = {"unschedulable": True}
+    fields = {"f:spec": {"f:unschedulable": {}}}
+    node["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": fields}]
+    assert production.round() == {}
+    production.fail("node-2")
+    assert production.round()["node-2: down"].critical
+
+
+def test_without_a_token_the_alert_allows_that_the_node_has_left_dns(
+    production: Production,
+) -> None:
+    production.remove_the_token()
+    production.fail("node-2")
+    assert "unless you have already" in production.round()["node-2: down"].cause
