@@ -286,3 +286,14 @@ def test_the_last_phase_of_the_benchmark_ends_with_the_verdict(prod: FakeProduct
     *_, marker = PHASES.values()
     assert prod.ops("deploy bbbbbbb --yes") == 0
     assert [line for line in prod.output.splitlines() if marker in line] == [ending(prod)[0]]
+
+
+def test_a_drained_node_needs_no_attention(prod: FakeProduction, program: FakeProgram) -> None:
+    program.up({"release": "bbbbbbb"})
+    assert prod.ops("nodes drain honeydue-2 --yes") == 0
+    prod.power_off("honeydue-2")
+
+    assert prod.ops("rollback --yes") == 0
+
+    assert "needs attention" not in prod.output
+    assert "drained. To bring it back: ops nodes restart honeydue-2" in prod.output
