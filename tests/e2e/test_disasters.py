@@ -35,6 +35,7 @@ from tests.support.actions import (
     api_image,
     available,
     change,
+    objects,
     output_of,
     runs,
     set_commit,
@@ -236,7 +237,12 @@ def test_the_lost_server_is_replaced_and_gets_the_deployed_release(
     output_of(operator, *OPS, "rebuild", "--yes")
     assert survivors.items() < operator.servers().items()
     assert operator.output("nodes") == addresses
-    assert (templates(operator), (repository / commit).exists()) == (pods, True)
+    assert (repository / commit).exists()
+    for name, template in templates(operator).items():  # A restart changes only their metadata.
+        assert template["spec"] == pods[name]["spec"]
+    api = [pod for name, pod in objects(operator, "pods").items() if name.startswith("api-")]
+    running = [pod for pod in api if pod["status"]["phase"] == "Running"]
+    assert {pod["spec"]["nodeName"] for pod in running} == set(NODES)
     assert_fully_serving(operator, user)
     operator.must(*SET, "honeydue:release", commit)
 
