@@ -1,13 +1,16 @@
 """Refuses a deploy that asks for more than the declared nodes can hold.
 
-It refuses only what cannot fit in any arrangement. Where it lacks a fact, such as the size of a new
-server, it lets the deploy run, and run/displacement.py judges what the scheduler has really done.
+It checks two sums: all pods must fit on all nodes together, and each service's pods must fit on the
+nodes by themselves. Both include the extra pod of a rolling update. It does not predict where the
+scheduler puts each pod. So run/displacement.py judges what the scheduler has really done, also if
+this check lacks a fact, such as the size of a new server.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+import pulumi
 from lightkube.resources.core_v1 import Node, Pod
 from pydantic.alias_generators import to_camel
 
@@ -33,16 +36,22 @@ from honeydue.production.application.redis.manifests import redis_deployment
 from honeydue.release.planning.diff import Diff
 from honeydue.release.workloads.capacity import (
     PodGroup,
-    Shortage,
-    find_shortage,
+    count_places,
     measure_free_room,
     sum_requests,
 )
 from honeydue.release.workloads.scaling import OURS
 
 _RESOURCES: Final = ("memory", "cpu")
-_PLACEMENT: Final = {"affinity", "nodeName", "nodeSelector", "topologySpreadConstraints"}
-"""The fields with which a `patch` changes the nodes that a service's pods are spread over."""
+
+
+class _Shortage(NamedTuple):
+    """A sum of pods that exceeds the nodes' room."""
+
+    text: str
+    services: Collection[str]
+    """The workloads in that sum."""
+    is_only_in_a_rollout: bool
 
 
 def asks_for_more(diff: Diff) -> bool:
@@ -62,7 +71,10 @@ def asks_for_more(diff: Diff) -> bool:
 
 
 def require_room(cluster: Cluster, diff: Diff) -> None:
-    """Raise OpsError if the release's pods cannot all run, even with every declared node Ready.
+    """Raise OpsError if the release's pods cannot run, even with every declared node Ready.
+
+    A lack of room for a rollout's extra pod is only a warning, unless the deploy adds or enlarges
+    the pods in question. More replicas need no rollout, and may be what ends an incident.
 
     Nothing is checked if the size of a declared node is unknown.
     """
@@ -70,15 +82,52 @@ def require_room(cluster: Cluster, diff: Diff) -> None:
     if not nodes:
         return
     others = list(filter(_is_unrelated_pod, cluster.all(Pod, ALL_NAMESPACES)))
-    has_reserved_nodes = any(map(_is_reserved, nodes.values()))
+    warnings = []
     for resource in _RESOURCES:
-        groups = list(_group_wanted_pods(diff, resource).values())
-        if has_reserved_nodes:  # A spread leaves those out, unless the pods tolerate their taint.
-            groups = [group._replace(is_spread=False) for group in groups]
-        groups += _group_movable_pods(others, resource)
+        wanted, before = _group_wanted_pods(diff, resource), _group_deployed_pods(diff, resource)
+        enlarged = {
+            name
+            for name, group in wanted.items()
+            if name not in before or group.request > before[name].request
+        }
+        groups = [*wanted.values(), *_group_movable_pods(others, resource)]
         room = {name: _measure_room(node, others, resource) for name, node in nodes.items()}
-        if shortage := find_shortage(groups, list(room.values())):
-            raise _explain_shortage(resource, shortage, groups, room)
+        for shortage in _find_shortages(resource, groups, room.values()):
+            facts = [shortage.text, *_describe_pods_and_room(resource, groups, room)]
+            if not shortage.is_only_in_a_rollout or enlarged.intersection(shortage.services):
+                what = f"nothing was changed: the nodes have too little {resource} for this release"
+                raise _explain_shortage(what, resource, facts)
+            what = f"the nodes will have too little {resource} for the next deploy of new code"
+            warnings.append(_explain_shortage(what, resource, facts))
+    if warnings:  # One is enough, since all have the same fix.
+        pulumi.log.warn(str(warnings[0]))
+
+
+def _find_shortages(
+    resource: str, groups: Sequence[PodGroup], room: Collection[Decimal]
+) -> Iterator[_Shortage]:
+    """Yield each group whose pods do not fit by themselves, and then the sum of all, if too large.
+
+    The sum has only one extra pod, the largest, because rollouts can wait for each other.
+    """
+    for group in groups:
+        if not group.request:
+            continue
+        places = count_places(group.request, room)
+        pods = f"{group.name} needs {group.replicas} x {_format_amount(resource, group.request)}"
+        if places < group.replicas:
+            yield _Shortage(f"{pods}, but the nodes can hold {places}", [group.name], False)
+        elif places == group.replicas and group.is_rolling:
+            text = f"{pods}, and one more pod during a rollout, but the nodes can hold {places}"
+            yield _Shortage(text, [group.name], True)
+
+    total = sum((group.replicas * group.request for group in groups), Decimal(0))
+    extra = max((group.request for group in groups if group.is_rolling), default=Decimal(0))
+    offered = sum(room, Decimal(0))
+    if total + extra > offered:
+        amounts = [_format_amount(resource, amount) for amount in (total, extra, offered)]
+        text = "all pods need {}, and {} more during a rollout, but the nodes have {}"
+        yield _Shortage(text.format(*amounts), [group.name for group in groups], total <= offered)
 
 
 # What the pods need
@@ -101,13 +150,12 @@ def _group_pods(
     for name, service in services.items():
         if service.replicas and not service.schedule:
             request = _request_of(pod_spec(service, "", PodConfiguration()), resource)
-            is_spread = _PLACEMENT.isdisjoint(service.patch)
-            groups[name] = PodGroup(name, service.replicas, request, is_spread)
+            groups[name] = PodGroup(name, service.replicas, request, not service.singleton)
     if redis:
         deployment: Any = redis_deployment(redis, config="", secret="")
         request = _request_of(deployment["template"]["spec"], resource)
         copies = 2 if diff.settings.has_redis_standby else 1
-        groups[REDIS] = PodGroup(REDIS, copies, request, is_spread=True)
+        groups[REDIS] = PodGroup(REDIS, copies, request, is_rolling=True)
     return groups
 
 
@@ -174,16 +222,10 @@ def _choose_nodes_to_measure(declared: ClusterSettings, listed: Sequence[Node]) 
     return {name: by_name.get(name) or by_size[size] for name, size in sizes.items()}
 
 
-def _is_reserved(node: Node) -> bool:
-    """Return True if the operator has tainted the node. Kubernetes's own taints are temporary."""
-    taints = filled(node.spec).taints or ()
-    return any(not taint.key.startswith("node.kubernetes.io/") for taint in taints)
-
-
 def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
     """Return the node's allocatable resource minus its pods that cannot move, but at least 0.
 
-    The movable pods among `others` are not subtracted, because `require_room` places them too.
+    The movable pods among `others` are not subtracted, because `require_room` counts them too.
     """
     fixed = [filled(pod.spec) for pod in others if node_of(pod) == name_of(node) and _is_fixed(pod)]
     return max(measure_free_room(node, fixed, resource), Decimal(0))
@@ -192,26 +234,25 @@ def _measure_room(node: Node, others: Sequence[Pod], resource: str) -> Decimal:
 # The refusal
 
 
-def _explain_shortage(
-    resource: str, shortage: Shortage, groups: Sequence[PodGroup], room: Mapping[str, Decimal]
-) -> OpsError:
-    def format_amount(quantity: Decimal) -> str:
-        return f"{int(quantity * 1000)}m" if resource == "cpu" else f"{int(quantity / 2**20)}Mi"
+def _format_amount(resource: str, quantity: Decimal) -> str:
+    return f"{int(quantity * 1000)}m" if resource == "cpu" else f"{int(quantity / 2**20)}Mi"
 
-    group = shortage.group
-    pod = group.name
-    if group.replicas > 1:
-        pod = f"pod {shortage.placed + 1} of {group.name}'s {group.replicas}"
-    error = OpsError(
-        f"nothing was changed: the nodes have too little {resource} for this release",
-        f"lower a `{resource}` or `replicas` in the stack file, or add a node: {NODES_PAGE}",
-    )
-    error.add_line(
-        f"{pod} needs {format_amount(group.request)}, but at most "
-        f"{format_amount(shortage.left)} would be left on a node that may run it"
-    )
-    needs = [f"{need.name} {need.replicas} x {format_amount(need.request)}" for need in groups]
-    error.add_line(f"pods:  {', '.join(needs)}")
-    offers = [f"{name} {format_amount(free)}" for name, free in room.items()]
-    error.add_line(f"room:  {', '.join(offers)}")
+
+def _describe_pods_and_room(
+    resource: str, groups: Sequence[PodGroup], room: Mapping[str, Decimal]
+) -> list[str]:
+    """Return one line with the requests of all pods, and one with the room on each node."""
+    needs = [
+        f"{group.name} {group.replicas} x {_format_amount(resource, group.request)}"
+        for group in groups
+    ]
+    offers = [f"{name} {_format_amount(resource, free)}" for name, free in room.items()]
+    return [f"pods:  {', '.join(needs)}", f"room:  {', '.join(offers)}"]
+
+
+def _explain_shortage(what: str, resource: str, facts: Sequence[str]) -> OpsError:
+    fix = f"lower a `{resource}` or `replicas` in the stack file, or add a node: {NODES_PAGE}"
+    error = OpsError(what, fix)
+    for fact in facts:
+        error.add_line(fact)
     return error

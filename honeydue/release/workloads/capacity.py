@@ -1,9 +1,9 @@
 """Calculates whether pods fit on nodes. If they do not, the scheduler evicts other services."""
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from decimal import Decimal
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from lightkube.models.core_v1 import PodSpec
 from lightkube.resources.core_v1 import Node, Pod
@@ -13,9 +13,6 @@ from honeydue.clients.kubernetes.client import ALL_NAMESPACES, Manifest
 from honeydue.clients.kubernetes.cluster import Cluster
 from honeydue.clients.kubernetes.objects import filled, name_of, node_of
 
-_MAX_ARRANGEMENTS: Final = 20_000
-"""Where `find_shortage` gives up, after a fraction of a second."""
-
 
 class PodGroup(NamedTuple):
     """The pods of one workload, and how much of one resource each of them requests."""
@@ -23,26 +20,8 @@ class PodGroup(NamedTuple):
     name: str
     replicas: int
     request: Decimal
-    is_spread: bool = False
-    """True if a node gets another of these pods only when no node has fewer of them."""
-
-
-class Shortage(NamedTuple):
-    """A group with a pod that fits on no node once the larger pods have been placed."""
-
-    group: PodGroup
-    placed: int
-    """How many pods of the group do fit."""
-    left: Decimal
-    """The most that remains on a node to which the next pod may go."""
-
-
-class _Slot(NamedTuple):
-    """A node in a partial arrangement of the pods."""
-
-    free: Decimal
-    siblings: int
-    """How many pods it has of the group that is being placed, if that group is spread."""
+    is_rolling: bool = False
+    """True if its rollout starts a new pod before it stops an old one."""
 
 
 def sum_requests(pod: Manifest, resource: str) -> Decimal:
@@ -92,59 +71,6 @@ def has_room(cluster: Cluster, pod: PodSpec, replicas: int) -> bool:
     return True
 
 
-def find_shortage(groups: Sequence[PodGroup], room: Sequence[Decimal]) -> Shortage | None:
-    """Return why no arrangement of the pods fits on nodes with this much room, or else None.
-
-    It tries the arrangements with the largest pods first. If there are too many to try, it reports
-    a shortage only if the pods exceed the room of all nodes together.
-    """
-    pods: list[tuple[PodGroup, int]] = []
-    for group in sorted(groups, key=lambda group: group.request, reverse=True):
-        pods += [(group, number) for number in range(group.replicas)]
-    exceeds_the_total = sum(group.request for group, _ in pods) > sum(room)
-
-    untried = [(0, tuple(_Slot(free, 0) for free in room))]
-    seen = set(untried)
-    dead_ends: list[tuple[int, Decimal]] = []
-    while untried:
-        position, slots = untried.pop()
-        if position == len(pods):
-            return None
-        group, number = pods[position]
-        if number == 0:
-            slots = tuple(_Slot(slot.free, 0) for slot in slots)
-        arrangements = _list_ways_to_add_a_pod(slots, group)
-        for arrangement in arrangements:
-            if (step := (position + 1, arrangement)) not in seen:
-                seen.add(step)
-                untried.append(step)
-        if not arrangements:
-            dead_ends.append(
-                (position, max(slot.free for slot in _select_slots_with_fewest_siblings(slots)))
-            )
-        if dead_ends and len(seen) > _MAX_ARRANGEMENTS:
-            break
-
-    if untried and not exceeds_the_total:
-        return None
-    position, left = max(dead_ends)
-    return Shortage(*pods[position], left)
-
-
-def _select_slots_with_fewest_siblings(slots: Sequence[_Slot]) -> list[_Slot]:
-    fewest = min(slot.siblings for slot in slots)
-    return [slot for slot in slots if slot.siblings == fewest]
-
-
-def _list_ways_to_add_a_pod(slots: Sequence[_Slot], group: PodGroup) -> list[tuple[_Slot, ...]]:
-    """Return each way to add a pod. The slots are sorted, so that equivalent ways are equal."""
-    arrangements = []
-    for slot in _select_slots_with_fewest_siblings(slots):
-        if slot.free >= group.request:
-            others = list(slots)
-            others.remove(slot)
-            siblings = slot.siblings + 1 if group.is_spread else 0
-            arrangements.append(
-                tuple(sorted([*others, _Slot(slot.free - group.request, siblings)]))
-            )
-    return arrangements
+def count_places(request: Decimal, room: Iterable[Decimal]) -> int:
+    """Return how many pods with this request, which must not be 0, the nodes could hold."""
+    return sum(int(free // request) for free in room)

@@ -68,7 +68,7 @@ def with_a_fourth_node(**fields: str) -> sample.Change:
 def test_the_refusal_names_the_shortage(cluster: FakeApi) -> None:
     assert refusal(cluster, LARGE_API).splitlines() == [
         "nothing was changed: the nodes have too little memory for this release",
-        "  worker needs 2048Mi, but at most 1772Mi would be left on a node that may run it",
+        "  api needs 3 x 3072Mi, and one more pod during a rollout, but the nodes can hold 3",
         "  pods:  api 3 x 3072Mi, admin 2 x 384Mi, worker 1 x 2048Mi, redis 2 x 416Mi",
         "  room:  honeydue-1 4844Mi, honeydue-2 4844Mi, honeydue-3 4844Mi",
         "  fix: lower a `memory` or `replicas` in the stack file, or add a node: "
@@ -86,12 +86,15 @@ SIDECAR: Final = {
 @pytest.mark.parametrize(
     ("change", "shortage"),
     [
-        (with_service("api", memory="2796Mi"), ""),
-        (with_service("api", memory="2797Mi"), "worker needs 2048Mi, but at most 2047Mi"),
-        (with_service("api", cpu="2900m"), "worker needs 200m, but at most 100m"),
-        (with_service("admin", replicas=40), "of admin's 40 needs 384Mi"),
+        (with_service("api", memory="2422Mi"), ""),
+        (with_service("api", memory="2423Mi"), "api needs 3 x 2423Mi, and one more pod"),
+        (with_service("api", memory="2560Mi", replicas=2), ""),
+        (with_service("api", cpu="2900m"), "api needs 3 x 2900m, and one more pod"),
+        (with_service("admin", replicas=40), "admin needs 40 x 384Mi, but the nodes can hold 36"),
+        (with_service("admin", replicas=30), "all pods need 15936Mi, and 512Mi more"),
+        (with_service("admin", replicas=25, memory="400Mi"), "need 14416Mi, and 512Mi more"),
         (with_service("api", patch={"containers": [SIDECAR]}), "api 3 x 3072Mi"),
-        (config("redis.memory", "4Gi"), "pod 1 of redis's 2 needs 6176Mi"),
+        (config("redis.memory", "4Gi"), "redis needs 2 x 6176Mi, but the nodes can hold 0"),
         (with_service("report", build={}, memory="9Gi", schedule="0 3 * * *"), ""),
         (with_service("api", patch={"containers": [{"name": "api", "resources": "any"}]}), ""),
     ],
@@ -108,7 +111,7 @@ def test_a_node_that_is_down_or_cordoned_counts_in_full(cluster: FakeApi) -> Non
     cluster.lose("honeydue-2")
     cordon = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
     cluster.listed["honeydue-3"]["spec"] = {"taints": [cordon]}
-    assert not refusal(cluster, with_service("api", memory="2560Mi"))
+    assert not refusal(cluster, with_service("api", memory="2422Mi"))
     assert refusal(cluster, LARGE_API)
 
 
@@ -131,13 +134,34 @@ def test_nothing_is_refused_while_the_size_of_a_node_is_unknown(
     assert refusal(cluster, with_service("worker", memory="7Gi"), with_a_fourth_node(**kind))
 
 
-def test_replicas_must_spread_unless_a_patch_or_a_taint_places_them(cluster: FakeApi) -> None:
-    add_node(cluster, "honeydue-3", "30Gi")
-    large = with_service("api", memory="6Gi")
-    assert "pod 2 of api's 3 needs 6144Mi, but at most 4844Mi" in refusal(cluster, large)
-    assert not refusal(cluster, large, with_service("api", patch={"nodeSelector": {"size": "xl"}}))
-    cluster.listed["honeydue-1"]["spec"] = {"taints": [{"key": "mine", "effect": "NoSchedule"}]}
-    assert not refusal(cluster, large)
+def test_a_singleton_needs_no_room_for_a_second_pod(cluster: FakeApi) -> None:
+    add_node(cluster, "honeydue-3", "8Gi")
+    assert not refusal(cluster, with_service("worker", memory="6Gi"))
+    assert "one more pod" in refusal(cluster, with_service("api", memory="6Gi", replicas=1))
+
+
+@pytest.mark.parametrize(
+    ("replicas", "warning"), [(25, ""), (26, "all pods need 14400Mi, and 512Mi more")]
+)
+def test_more_replicas_without_room_for_a_rollout_get_only_a_warning(
+    cluster: FakeApi, monkeypatch: pytest.MonkeyPatch, replicas: int, warning: str
+) -> None:
+    diff, warnings = diff_of(with_service("admin", replicas=replicas)), []
+    monkeypatch.setattr("pulumi.log.warn", warnings.append)
+    room.require_room(cluster, diff)
+    assert bool(warnings) == bool(warning)
+    assert warning in "".join(warnings)
+
+
+def test_a_service_that_was_too_large_before_blocks_no_raise_of_another(
+    cluster: FakeApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    too_large = with_service("api", memory="2560Mi")
+    history = read_history(map(vars, run(too_large)))
+    settings, warnings = sample.settings(too_large, with_service("worker", memory="1Gi")), []
+    monkeypatch.setattr("pulumi.log.warn", warnings.append)
+    room.require_room(cluster, Diff(history, settings, history.digests))
+    assert "api needs 3 x 2560Mi, and one more pod during a rollout" in warnings[0]
 
 
 def test_only_other_pods_that_keep_running_take_room(cluster: FakeApi) -> None:
