@@ -14,6 +14,7 @@ from honeydue.clients.kubernetes.lock import read_holder
 from honeydue.ops import frame
 from honeydue.ops.cluster.lock import acquire_lock
 from honeydue.ops.pulumi.failures import LockedError
+from honeydue.release.preflight import live_cluster
 from honeydue.release.preflight.prepare import RunRequest
 from tests.support.fake_production import LOCKED, FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -66,6 +67,43 @@ def test_break_lock_removes_both_locks(prod: FakeProduction) -> None:
     prod.pulumi.lock = "anna@laptop (pid 1)"
     assert prod.ops("rollback --yes --break-lock") == 0
     assert (prod.pulumi.lock, read_holder(prod.cluster)) == ("", None)
+
+
+@pytest.mark.parametrize(
+    ("command", "typed"),
+    [
+        ("deploy bbbbbbb --break-lock", ["n"]),
+        ("nodes restart --break-lock", ["n"]),
+        ("deploy bbbbbbb", ["y", "n"]),
+    ],
+)
+def test_a_declined_command_says_that_it_has_removed_the_lock(
+    prod: FakeProduction, command: str, typed: list[str]
+) -> None:
+    prod.hold_lock()
+    assert prod.ops(command, typed=typed) == 1
+    assert read_holder(prod.cluster) is None
+    assert "Removed the lock of deploy, by anna on laptop" in prod.output
+    assert prod.output.endswith("Nothing else was changed.\n")
+    assert ("Removed any lock of Pulumi's" in prod.output) == ("--break-lock" in command)
+
+
+def test_a_command_recognises_its_lock_after_the_host_name_has_changed(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A Mac takes its name from the network. The automatic rollback looks at the lock again."""
+
+    def prepare(request: RunRequest) -> RunRequest:
+        live_cluster.read_production_before_run(request.state, request.seen)
+        return request
+
+    names = ["Annas-MacBook-Pro.local"]
+    monkeypatch.setattr("honeydue.ops.pulumi.engine.prepare", prepare)  # `prod` skips the lock.
+    monkeypatch.setattr("pulumi.runtime.is_dry_run", lambda: False)
+    monkeypatch.setattr(socket, "gethostname", lambda: names[-1])
+    FakeProgram(prod).meanwhile = lambda: names.append("Mac.lan")
+
+    assert prod.run("deploy badbad0 --yes") == 3, prod.output
 
 
 def test_an_update_that_was_refused_by_a_lock_cancels_nothing_and_rolls_nothing_back(
