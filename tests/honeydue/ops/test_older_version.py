@@ -39,3 +39,17 @@ def test_a_rollback_needs_no_consent_and_gives_none(prod: FakeProduction) -> Non
     assert prod.ops("rollback --yes") == 0
     assert program.history.revisions[-1].package == __version__
     prod.refuses("deploy ccccccc --yes", "the newer 99.0.0")
+
+
+def test_an_upgrade_that_changes_no_setting_is_recorded(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = FakeProgram(prod)
+    program.up({"release": "bbbbbbb"})
+    with monkeypatch.context() as upgraded:
+        upgraded.setattr("honeydue.local.installation.version", lambda: "99.0.0")
+        upgraded.setattr("honeydue.release.planning.dangers.__version__", "99.0.0")
+        for _ in range(2):
+            assert prod.ops("deploy --settings-only --yes") == 0
+    assert [run.package for run in program.history.revisions[2:]] == ["99.0.0"]
+    prod.refuses("deploy --settings-only --yes", "will replace the newer 99.0.0")
