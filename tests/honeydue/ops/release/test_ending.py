@@ -215,6 +215,16 @@ def test_a_service_that_should_have_no_pods_is_not_down(
     assert "DOWN" not in prod.output
 
 
+@pytest.mark.parametrize(("wanted", "is_counted"), [("bbbbbbb", True), ("--settings-only", False)])
+def test_requests_are_counted_only_since_the_start_of_a_revision(
+    prod: FakeProduction, program: FakeProgram, wanted: str, is_counted: bool
+) -> None:
+    program.up({"release": "ccccccc"})
+    log_requests(prod, 5, StartUTC=ago(seconds=-600))
+    assert prod.ops(f"deploy {wanted} --yes") == 0
+    assert ("meanwhile" in prod.output) == is_counted
+
+
 @pytest.mark.parametrize("seen_by", ["us", "users"])
 def test_a_failed_release_that_still_serves_errors_is_failing(
     prod: FakeProduction, program: FakeProgram, seen_by: str
