@@ -10,6 +10,9 @@ from honeydue.config.loading.parsing import read_services
 from honeydue.config.models.services import Services, stopped_sites
 from honeydue.health.findings import Kind, warning_about
 from honeydue.ops.status.readings import Line, Readings
+from honeydue.release.history.history import History
+from honeydue.release.planning.advice import Advice, Step
+from honeydue.release.planning.targets import find_code_before_a_failed_start
 
 
 def check(readings: Readings) -> Iterator[Line]:
@@ -32,9 +35,25 @@ def check(readings: Readings) -> Iterator[Line]:
         edits.insert(0, suggest.pulumi("config rm", STOPPED))
     else:
         about, cause = ", ".join(public), "the settings have `replicas: 0`"
-    commands = " && ".join([*edits, suggest.ops("deploy --settings-only")])
     cause += ", and without pods users get error 503"
-    yield warning_about(about, "stopped", cause, f"to start it: {commands}", kind=Kind.STOPPED)
+    fix = _advise_starting(history, edits).render()
+    yield warning_about(about, "stopped", cause, fix, kind=Kind.STOPPED)
+
+
+def _advise_starting(history: History, edits: Sequence[str]) -> Advice:
+    """Advise these edits of the stack file and a deploy, and other code if a start has failed."""
+    start = " && ".join([*edits, suggest.ops("deploy --settings-only")])
+    worked = find_code_before_a_failed_start(history)
+    if not worked:
+        return Advice([Step("to start it", start)])
+    rollback = suggest.ops(f"rollback {worked.number}", code_only=True)
+    fixed = " && ".join([*edits, suggest.ops("deploy")])
+    steps = [
+        Step(f"to start the code of {worked}, which ran last", f"{rollback} && {start}"),
+        Step("to start a fix, commit it, then", fixed),
+        Step("if its code was not why the last start failed", start),
+    ]
+    return Advice(steps, is_decision=True)
 
 
 def _services_as_written(stack: str, config: Config) -> Services:

@@ -17,7 +17,7 @@ from tests.support.declared import declared
 from tests.support.fake_api import FakeApi
 from tests.support.fake_night import Night
 from tests.support.fake_production import FakeProduction
-from tests.support.releases import FIRST, after, edited
+from tests.support.releases import FIRST, End, after, edited
 
 DANGER = "DANGER: a manual change to worker will be reverted: it is missing from the cluster"
 
@@ -85,6 +85,24 @@ def test_a_route_that_a_failed_deploy_has_replaced_is_no_manual_change(
     production = after({})
     failed = production.run(production.plan(edited(FIRST, edit)), "fails halfway")
     history = failed.history.model_copy(update={"objects": [("Ingress", "honeydue-0123456789")]})
+    entry, cluster = entry_of("Secret", "database-login"), FakeApi()
+    cluster.put(entry["inputs"])
+
+    drifts = detection.compare(cluster, [entry], expected=history.expected_objects)
+
+    assert any(drift.is_manual for drift in drifts) == is_manual
+
+
+@pytest.mark.parametrize("kind", ["ConfigMap", "Secret"])
+@pytest.mark.parametrize(("end", "is_manual"), [("fails", False), ("passes", True)])
+def test_configuration_may_have_been_replaced_by_any_unfinished_run(
+    kind: str, end: End, is_manual: bool
+) -> None:
+    """Even a run that starts no rollout can replace a job's ConfigMap, as in an upgrade."""
+    production = after({})
+    update = production.plan(edited(FIRST, {"operator.apiCidrs": ["192.0.2.9/32"]}))
+    history = production.run(update, end).history
+    history = history.model_copy(update={"objects": [(kind, "honeydue-config-digest-0123456789")]})
     entry, cluster = entry_of("Secret", "database-login"), FakeApi()
     cluster.put(entry["inputs"])
 
