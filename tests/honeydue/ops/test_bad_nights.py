@@ -15,6 +15,7 @@ F. A fix that was serving does not vanish without a rollback, or DANGER and cons
 G. A one-off command runs code that is serving, with the secret of those pods. If no pod serves, or
    only a canary, it runs a release that has been deployed successfully. It may ask instead, if the
    pods differ or come from a deploy that has not succeeded.
+H. No command reports a manual change, unless the operator has made one to that object.
 """
 
 from __future__ import annotations
@@ -39,7 +40,12 @@ _ADVISED: Final = re.compile(
     r"\bops ((?:rollback|repair|status|releases|deploy)(?: \d+| --[\w-]+)*)"
 )
 _CHOICE: Final = "choose one of these"
+_VARIABLE: Final = "honeydue:environment.FEATURE"
 _CONSENT: Final = "HONEYDUE_ALLOW_DANGER=1"
+_MANUAL_CHANGE: Final = re.compile(
+    r"manual change to |its manual change|changed manually|missing from the cluster"
+)
+"""The words of a report. Advice that only allows for a manual change has others."""
 
 
 @dataclass
@@ -54,6 +60,8 @@ class Memory:
     """The commits whose last deploy has succeeded or was killed."""
     applied: set[tuple[str, int]] = field(default_factory=set)
     """Each commit and `SECRET_KEY` that a command has applied without rejecting them."""
+    changed_manually: set[str] = field(default_factory=set)
+    """The services on which the operator has used kubectl."""
     text: str = ""
     """The last command's output, unless something has happened since."""
     violations: list[str] = field(default_factory=list)
@@ -162,13 +170,21 @@ class Operator:
         has_spread = self._most_bad_pods > max(bad_pods, canaries)
         if is_a_deploy and before["api"] != BROKEN and has_spread:
             found.append("D: a bad api got more than a canary")
+        self._judge_manual_changes(self.memory.text)
         return code
 
     def status(self) -> str:
         code, text = self.night.ops("status")
         if code == 0:
             self.memory.violations += [f"B: healthy, but {name} fails" for name in self.unhealthy()]
+        self._judge_manual_changes(text)
         return text
+
+    def _judge_manual_changes(self, text: str) -> None:
+        """Apply rule H."""
+        for line in filter(_MANUAL_CHANGE.search, text.splitlines()):
+            if not any(name in line for name in self.memory.changed_manually):
+                self.memory.violations.append(f"H: {line.strip()}")
 
     def judge_one_off_commands(self) -> None:
         """Apply rule G. Without a terminal, a question is a refusal."""
@@ -294,6 +310,11 @@ def change_the_host(operator: Operator) -> None:
     deploy(operator, worker="crashes")
 
 
+def change_a_variable(operator: Operator) -> None:
+    operator.night.prod.edit({_VARIABLE: f"v{operator.night.commits}"})
+    deploy(operator, api="crashes")
+
+
 def fail_to_migrate(operator: Operator) -> None:
     operator.night.prod.edit({"honeydue:services.api.preDeploy": ["migrate"]})
     deploy(operator, step="migration")
@@ -311,6 +332,7 @@ def mistype_the_database(operator: Operator) -> None:
 
 def stop_the_worker(operator: Operator) -> None:
     operator.night.stop("worker")
+    operator.memory.changed_manually.add("worker")
     operator.night.cluster.settle()
     operator.memory.text = ""
 
@@ -343,6 +365,7 @@ def start_to_fail(operator: Operator, name: str, behaviour: str) -> None:
 def undo_the_worker(operator: Operator) -> None:
     """Whatever this does to a secret is the operator's own doing."""
     operator.night.undo("worker")
+    operator.memory.changed_manually.add("worker")
     operator.night.cluster.settle()
     operator.memory.text = ""
 
@@ -370,6 +393,7 @@ EVENTS: Final[dict[str, Event]] = {
     "rotate with pulumi up (api 500)": partial(pulumi_up, rotates="SECRET_KEY", api="answers-500"),
     "pulumi up": pulumi_up,
     "change the host (worker crashes)": change_the_host,
+    "change a variable (api crashes)": change_a_variable,
     "migrate (it fails)": fail_to_migrate,
     "mistype the database": mistype_the_database,
     "stop worker": stop_the_worker,
@@ -436,6 +460,8 @@ def continuations(operator: Operator, beginning: Sequence[str]) -> Iterator[str]
         "rollback (api crashes); deploy (api 500)",
         "rollback (killed); rotate (worker crashes)",
         "rollback (worker crashes)",
+        "change a variable (api crashes); change a variable (api crashes)",
+        "rotate (api 500, killed); change a variable (api crashes)",
         "deploy (a forgotten branch); deploy (good)",
         "deploy (good, killed); pulumi up",
         "deploy (worker crashes, killed); change the host (worker crashes)",
@@ -462,6 +488,18 @@ def after(operator: Operator, story: str) -> str:
     for name in story.split("; "):
         EVENTS[name](operator)
     return operator.memory.text
+
+
+@pytest.mark.parametrize("before", ["deploy (good)", "deploy (api 500, killed)"])
+def test_a_failed_deploy_of_a_variable_is_rolled_back_without_consent(
+    operator: Operator, before: str
+) -> None:
+    after(operator, before)
+    for value in ("on", "off"):
+        operator.night.prod.edit({_VARIABLE: value})
+        assert operator.run(f"deploy {operator.night.commit(api='crashes')}") == 3
+        assert "DANGER" not in operator.memory.text
+        assert not operator.unhealthy()
 
 
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
