@@ -3,6 +3,7 @@
 A page whose script is missing still returns 200, and often looks normal, but does nothing.
 """
 
+import re
 import time
 from contextlib import suppress
 from html.parser import HTMLParser
@@ -16,6 +17,8 @@ from honeydue.health.urls import UrlCheck, add_cache_buster, request_headers
 MAX_FILES: Final = 50
 SECONDS: Final = 10
 """The time for all files of one page. Those that do not fit are not requested."""
+_MARKUP: Final = re.compile(r"\ufeff?\s*<")
+"""Matches the start of HTML, after any byte order mark."""
 
 
 class Page(NamedTuple):
@@ -24,7 +27,9 @@ class Page(NamedTuple):
     files: tuple[str, ...]
     """The URLs of its scripts and style sheets."""
     missing: str = ""
-    """The first of them that returned 404."""
+    """The first of them that the service does not have."""
+    returned: str = ""
+    """What the service has returned for that file, such as "404"."""
 
     @property
     def error(self) -> str:
@@ -32,7 +37,7 @@ class Page(NamedTuple):
         if not self.missing:
             return ""
         path = httpx.URL(self.missing).raw_path.decode().partition("?")[0]
-        return f"the page needs {path[:120]}, which returns 404"
+        return f"the page needs {path[:120]}, which returns {self.returned}"
 
 
 def read(response: httpx.Response, check: UrlCheck) -> Page | None:
@@ -40,8 +45,7 @@ def read(response: httpx.Response, check: UrlCheck) -> Page | None:
 
     This requests nothing.
     """
-    is_html = response.headers.get("Content-Type", "").lower().startswith("text/html")
-    if not (response.is_success and is_html):
+    if not _is_a_page(response):
         return None
     references = _References(response.url)
     references.feed(response.text)
@@ -52,20 +56,27 @@ def read(response: httpx.Response, check: UrlCheck) -> Page | None:
 def load_files(user: httpx.Client, page: Page, check: UrlCheck) -> Page:
     """Request the page's files until one is missing, and return the page with that result.
 
-    Only a 404 counts. Any other failure may come from a login, a rate limit or the network.
+    A file is missing if it returns 404, or a page: many sites answer any unknown path with their
+    index.html. Any other failure may come from a login, a rate limit or the network.
     """
     deadline = time.monotonic() + SECONDS
     headers = request_headers(check.header, check.mark)
     with suppress(httpx.HTTPError):
         for url in page.files:
-            status = user.get(
-                add_cache_buster(url), headers=headers, follow_redirects=False
-            ).status_code
-            if status == 404:
-                return page._replace(missing=url)
-            if status == 429 or time.monotonic() > deadline:
+            response = user.get(add_cache_buster(url), headers=headers, follow_redirects=False)
+            if response.status_code == 404:
+                return page._replace(missing=url, returned="404")
+            # Browsers do run a real script that is only labelled as HTML, which is PHP's default.
+            if _is_a_page(response) and _MARKUP.match(response.text):
+                return page._replace(missing=url, returned="HTML instead")
+            if response.status_code == 429 or time.monotonic() > deadline:
                 break
     return page
+
+
+def _is_a_page(response: httpx.Response) -> bool:
+    is_html = response.headers.get("Content-Type", "").lower().startswith("text/html")
+    return response.is_success and is_html
 
 
 def is_routed_to_the_service(url: httpx.URL, check: UrlCheck) -> bool:
@@ -103,7 +114,9 @@ class _References(HTMLParser):
 def _is_loaded(tag: str, attributes: dict[str, str]) -> bool:
     """Return True if the element makes a browser load a script or a style sheet."""
     if tag == "script":
-        return "nomodule" not in attributes
+        # Any other type, such as text/template, marks data that a browser does not load.
+        is_code = (attributes.get("type") or "javascript").lower().endswith(("script", "module"))
+        return is_code and "nomodule" not in attributes
     relations = attributes.get("rel", "").lower().split()
     is_preloaded = "preload" in relations and attributes.get("as") in ("script", "style")
     return tag == "link" and (

@@ -22,7 +22,10 @@ from tests.support.sample import settings, with_service
 
 @dataclass
 class Site:
-    """Serves `html` at /shop/, and each file with the status in its name, as in /404.js."""
+    """Serves `html` at /shop/, and each file with the status in its name, as in /404.js.
+
+    A file's `type` parameter is its Content-Type, and `body` its content.
+    """
 
     url: str = ""
     html: str = ""
@@ -35,7 +38,8 @@ class Site:
         if request.path == "/shop/":
             return Response(self.html, self.status, content_type="text/html; charset=utf-8")
         self.requested.append(request)
-        return Response(status=int(request.path.rpartition("/")[2][:3]))
+        status = int(request.path.rpartition("/")[2][:3])
+        return Response(request.args.get("body"), status, content_type=request.args.get("type"))
 
     @property
     def check(self) -> UrlCheck:
@@ -81,13 +85,30 @@ def test_a_page_whose_file_is_missing_fails_a_release(
 @pytest.mark.parametrize(
     "html",
     [
+        '<script type="module" src="/200.js?type=text/html&body=%3C!doctype html%3E"></script>',
+        '<link rel="stylesheet" href="/200.css?type=Text/HTML;charset=utf-8&body=%0A%3Chtml%3E">',
+        '<script src="/200.js?type=text/html&body=%EF%BB%BF%3C!-- licence --%3E"></script>',
+    ],
+)
+def test_html_in_place_of_a_file_counts_as_missing(site: Site, html: str) -> None:
+    site.html = html
+    with pytest.raises(OpsError, match=r"needs /200\.\w+, which returns HTML instead"):
+        smoke_test.judge(urls.check([site.check]), {})
+
+
+@pytest.mark.parametrize(
+    "html",
+    [
+        '<script src="/401.js?type=text/html&body=%3Chtml%3E"></script>',  # a login page
+        '<script src="/200.php?type=text/html&body=var config = 1"></script>',  # Browsers run it.
+        '<script type="text/template" src="/200.html?type=text/html&body=%3Cp%3E"></script>',
         *(f'<script src="/{status}.js"></script>' for status in (200, 302, 401, 429, 500)),
         '<script src="//cdn.invalid/404.js"></script><script src="data:,404"></script>',
         '<script nomodule src="/404.js"></script><link rel="icon" href="/404.ico"><img src=404>',
         '<!-- <script src="/404.js"></script> --><script>"<script src=/404.js>"</script>',
     ],
 )
-def test_only_a_404_of_a_script_or_a_style_sheet_fails(site: Site, html: str) -> None:
+def test_only_a_missing_script_or_style_sheet_fails(site: Site, html: str) -> None:
     site.html = html
     assert smoke_test.judge(urls.check([site.check]), {}) == []
 

@@ -23,3 +23,11 @@ def test_a_page_without_its_script_is_unhealthy(prod: FakeProduction, status: in
     prod.network.apps[HOST] = site
     causes = [found["cause"] for found in prod.findings() if HOST in found["about"]]
     assert causes == ["the page needs /app.js, which returns 404"] * (status == 404)
+
+
+def test_a_site_that_answers_every_path_with_its_page_is_unhealthy(prod: FakeProduction) -> None:
+    add_access_log(prod)
+    FakeProgram(prod).up({})
+    prod.network.apps[HOST] = Response('<script src="/app.js"></script>', content_type="text/html")
+    assert prod.ops("status") == 1
+    assert "the page needs /app.js, which returns HTML instead" in prod.output
