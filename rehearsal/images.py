@@ -43,10 +43,12 @@ if [ "$4" = --target ]; then
     exit 1
   }}
 fi
-case "$*" in *--call=outline*) # It names each ARG of the file. Only the real one knows the stages.
+case "$*" in *--call=outline*) # It lists the whole file. Only the real one knows the stages.
   [ "$4" = --file ] && dockerfile=$5
   names=$(sed -n 's/^[[:space:]]*[Aa][Rr][Gg][[:space:]]//p' "$dockerfile" | tr -s ' \\t\\r' '\\n')
-  echo "{{\\"args\\": [$(echo "$names" | sed 's/=.*//; s/.*/{{"name": "&"}}/' | paste -sd,)]}}"
+  secrets=$(grep -oE -e '--mount=[^ ]*secret[^ ]*' "$dockerfile" | sed 's/.*[=,]id=//; s/,.*//')
+  as_json() {{ echo "$1" | sed 's/=.*//; s/.*/{{"name": "&"}}/' | paste -sd,; }}
+  echo "{{\\"args\\": [$(as_json "$names")], \\"secrets\\": [$(as_json "$secrets")]}}"
   exit
 esac
 # A stage with a folder of its own is built as the sample's are.

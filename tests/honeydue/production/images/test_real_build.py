@@ -18,7 +18,7 @@ import pytest
 from honeydue.clients import registry
 from honeydue.clients.registry import Credentials
 from honeydue.production.images import tags
-from honeydue.production.images.buildx import BUILDER, find_dropped_arguments
+from honeydue.production.images.buildx import BUILDER, find_dropped_inputs
 from honeydue.production.images.request import READER, REQUEST, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -216,8 +216,9 @@ def test_a_failed_step_is_reported_without_its_build_secret(
     with_token = replace(operator, environment=operator.environment | {SECRET + "TOKEN": "canary"})
 
     def build_output(target: str) -> str:
+        secrets = ["TOKEN"] if target == "private" else []
         image = Image(
-            service="web", target=target, dockerfile="Dockerfile.private", secrets=["TOKEN"]
+            service="web", target=target, dockerfile="Dockerfile.private", secrets=secrets
         )
         wanted = BuildRequest(
             commit=commit, prefix=operator.prefix, checkout=str(operator.app), setting="",
@@ -252,4 +253,20 @@ def test_the_builder_reports_which_arguments_reach_a_stage(
     image = Image(
         service="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"}
     )
-    assert find_dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])
+    assert find_dropped_inputs(tmp_path, image).arguments == (["Y"] if reaches else ["X", "Y"])
+
+
+def test_the_builder_reports_which_secrets_reach_a_stage(
+    operator: Operator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", operator.environment["PATH"])
+    monkeypatch.setenv("BUILDX_BUILDER", BUILDER)
+    (tmp_path / "Dockerfile").write_text(
+        "FROM scratch AS unused\nRUN --mount=type=secret,id=ELSEWHERE make\n"
+        "FROM scratch AS b\nRUN --mount=type=secret,id=VARIABLE,env=OTHER make\n"
+        "RUN --mount=type=secret,target=/run/FILE make\n"
+        "FROM scratch AS app\nARG ARGUMENT\nCOPY --from=b / /\n"
+    )
+    secrets = ["ELSEWHERE", "VARIABLE", "FILE", "ARGUMENT"]
+    image = Image(service="app", target="app", secrets=secrets)
+    assert find_dropped_inputs(tmp_path, image).secrets == ["ELSEWHERE", "ARGUMENT"]

@@ -95,3 +95,10 @@ def test_the_result_lists_the_unscanned_images_until_they_are_built_again(
     digests = [image.partition("@")[2] for image in skipped["images"].values()]
     assert workspace.prints("", *digests)["unscanned"] == skipped["unscanned"]
     assert workspace.prints("", *digests[:2])["unscanned"] == ["api", "worker"]
+
+
+def test_an_image_that_could_not_be_scanned_is_listed_as_unscanned(workspace: Workspace) -> None:
+    workspace.options = {"scan": "advisory"}
+    workspace.vulnerabilities = [("api", "CVE-2026-1", "5.9.0")]
+    workspace.fails = {f"--exit-code 3 {PREFIX}-worker": (1, "failed to download vulnerability DB")}
+    assert workspace.prints()["unscanned"] == ["worker"]
