@@ -24,9 +24,17 @@ def report_skipped_logins(readings: Readings) -> Iterator[Line]:
 
 
 def report_broken_urls(readings: Readings) -> Iterator[Finding]:
-    """Report each public URL that has failed or not responded, and warn of each blocked one."""
-    for result in readings.url_results:
-        if result.blocked:
+    """Report each public URL that has failed or not responded, and warn of each blocked one.
+
+    If all are blocked, as by Cloudflare's challenge, nothing shows that users reach the site, so
+    its health is unknown. A service's own middleware, such as an allow list, does show that.
+    """
+    results = readings.url_results
+    are_all_blocked = all(result.blocked and not result.by_middleware for result in results)
+    for result in results:
+        if are_all_blocked:
+            yield Finding(result.url, "not checked", result.blocked, result.fix, unknown=True)
+        elif result.blocked:
             yield warning_about(result.url, "not checked", result.blocked, result.fix)
         elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"

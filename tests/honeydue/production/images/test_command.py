@@ -82,7 +82,23 @@ def test_a_vulnerability_does_not_stop_the_build_in_ops_rebuild(
     monkeypatch.setenv("BUILDX_BUILDER", "test")
     for name, value in workspace.environment.items():
         monkeypatch.setenv(name, value)
-    assert len(build_missing(settings, {}, REPOSITORY)) == len(settings.builds)
+    assert len(build_missing(settings, {}, REPOSITORY, "advisory").digests) == len(settings.builds)
+
+
+@pytest.mark.parametrize(("deployed", "exit_code"), [(["SECRET_KEY"], 0), ([], 1)])
+def test_an_unmounted_secret_is_refused_unless_the_deployed_release_lists_it(
+    workspace: Workspace, deployed: list[str], exit_code: int
+) -> None:
+    settings = sample.settings(
+        sample.config("release", workspace.release),
+        sample.config("app.path", str(workspace.app)),
+        sample.config("services.admin.build.secrets", ["SECRET_KEY"]),
+    )
+    workspace.environment["BUILD_SECRET_SECRET_KEY"] = "canary"
+    release = {"honeydue:services": {"admin": {"build": {"secrets": deployed}}}}
+    done = run(workspace, declare(settings, {}, deployed_settings=release))
+    assert done.returncode == exit_code
+    assert "SECRET_KEY of honeydue:services.admin.build.secrets" in done.stdout + done.stderr
 
 
 def test_the_command_that_pulumis_error_quotes_is_short(settings: Settings) -> None:
