@@ -256,3 +256,67 @@ def test_a_poolers_idle_sessions_neither_block_it_nor_reach_the_old_data(
         assert prod.ops(SWITCH) == 0
 
         assert read_through_the_pooler("app") == (0, "restored\n")
+
+
+def run_in_both(server: Postgres, sql: str) -> None:
+    for name in ("app", "restored"):
+        server.query(sql, database=name, user=ROLE)
+
+
+def next_value(server: Postgres, sequence: str) -> int:
+    return int(server.query(f"SELECT nextval($_${sequence}$_$)", database="app", user=ROLE))
+
+
+@pytest.mark.parametrize("kill", ["never", "between the renames", "after the renames"])
+def test_no_new_user_gets_the_id_of_one_who_signed_up_after_the_backup(
+    prod: FakeProduction, damaged: Damaged, server: Postgres, kill: str
+) -> None:
+    sign_up = "INSERT INTO users DEFAULT VALUES RETURNING id"
+    run_in_both(server, f"CREATE TABLE users (id int GENERATED ALWAYS AS IDENTITY); {sign_up}")
+    assert server.query(sign_up, database="app", user=ROLE) == "2"
+    if kill == "between the renames":
+        damaged.kill_between_the_renames()
+        rewind = "SELECT setval('users_id_seq', 1)"  # as if the first run had failed to advance it
+        server.query(rewind, database="restored", user=ROLE)
+    elif kill == "after the renames":
+        damaged.kill_at("rename")
+
+    assert prod.ops(SWITCH) == 0
+
+    assert server.query(sign_up, database="app", user=ROLE) == "3"
+    assert "warning" not in prod.output
+
+
+def test_each_sequence_continues_after_the_old_one_and_none_is_set_back(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    odd = '"Shop"."it\'s ""$$(odd)"" %s"'
+    run_in_both(
+        server,
+        f"""CREATE SCHEMA "Shop"; CREATE SEQUENCE {odd}; CREATE SEQUENCE down INCREMENT -1;
+        CREATE SEQUENCE unused; CREATE SEQUENCE restarted; CREATE SEQUENCE truncated""",
+    )
+    old = f"""SELECT setval($_${odd}$_$, {2**60 + 1}), setval('down', -7), setval('truncated', 2);
+        ALTER SEQUENCE restarted RESTART 500; CREATE SEQUENCE added; SELECT nextval('added')"""
+    server.query(old, database="app", user=ROLE)
+    server.query("ALTER SEQUENCE truncated RESTART 90", database="restored", user=ROLE)
+
+    assert prod.ops(SWITCH) == 0
+
+    expected = {odd: 2**60 + 2, "down": -8, "unused": 1, "restarted": 500, "truncated": 90}
+    assert {name: next_value(server, name) for name in expected} == expected
+    assert "warning" not in prod.output
+
+
+def test_a_sequence_that_cannot_be_advanced_is_named_and_stops_nothing(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    run_in_both(server, "CREATE SEQUENCE a AS smallint; CREATE SEQUENCE b; CREATE SEQUENCE c")
+    widen = "ALTER SEQUENCE a AS bigint; SELECT setval('a', 99999), setval('b', 5)"
+    server.query(widen, database="app", user=ROLE)
+    server.query("ALTER SEQUENCE c OWNER TO postgres", database="app", user="postgres")
+
+    assert prod.ops(SWITCH) == 0
+
+    assert "could not be advanced: public.a, public.c" in " ".join(prod.output.split())
+    assert (notes_in(server, "app"), next_value(server, "b")) == ("restored", 6)
