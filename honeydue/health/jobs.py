@@ -10,6 +10,10 @@ from honeydue.health.objects import Json, created, has_condition, last_edited, s
 
 LATE: Final = timedelta(minutes=10)
 """A CronJob run counts as missed if it has not started this long after its scheduled time."""
+LOST_ROWS: Final = "lost rows"
+"""The symptom of a database whose restore test has found far fewer rows than the test before."""
+LOST_ROWS_CODE: Final = 30
+"""The exit code of such a test. It is the only one in the Job's `podFailurePolicy`."""
 
 
 def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
@@ -27,13 +31,54 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Finding 
     """Warn of a CronJob whose last run failed, or that has missed a run, unless it is suspended."""
     if cron_job["spec"].get("suspend"):
         return None
+    jobs = list(jobs)
     name, runs = cron_job["metadata"]["name"], runs_of(cron_job, jobs)
     ended = [job for job in runs if has_condition(job, "Complete") or has_condition(job, "Failed")]
     if ended and has_condition(ended[-1], "Failed"):
-        cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
-        retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
-        return warning_about(name, "job failed", cause, retry)
+        if not _is_restore_test(cron_job):
+            retry = suggest.kubectl(f"create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}")
+            return _report_failure(name, ended[-1], retry)
+        if not _was_verified_since(name, ended[-1], jobs):
+            return _report_failed_restore_test(name, ended[-1])
     return _find_missed_run(cron_job, [job for job in runs if job not in ended], now)
+
+
+def _report_failure(name: str, run: Json, fix: str) -> Finding:
+    cause = f"its last run, on {created(run):%d %b at %H:%M} UTC, failed"
+    return warning_about(name, "job failed", cause, fix)
+
+
+def _is_restore_test(cron_job: Json) -> bool:
+    """Return True for a database's weekly test. No service may have the name `database`."""
+    name = cron_job["metadata"]["name"]
+    return name.startswith("database-verify") and service_of(cron_job) != name
+
+
+def _was_verified_since(name: str, failed: Json, jobs: Iterable[Json]) -> bool:
+    """Return True if the Job of `ops database verify` has succeeded after this scheduled test."""
+    return any(
+        has_condition(job, "Complete") and created(job) > created(failed)
+        for job in jobs
+        if job["metadata"]["name"] == f"{name}-now"
+    )
+
+
+def _report_failed_restore_test(name: str, run: Json) -> Finding:
+    """Warn of lost rows, if the test has failed because of those, or else of its failure."""
+    verify = suggest.ops("database verify")
+    reasons = [condition.get("reason") for condition in run["status"]["conditions"]]
+    if "PodFailurePolicy" not in reasons:
+        return _report_failure(name, run, verify)
+    cause = "a table in the backup is gone, or has lost over half of its rows"
+    return warning_about(name, LOST_ROWS, cause, advise_on_lost_rows(verify))
+
+
+def advise_on_lost_rows(verify: str) -> str:
+    """Return the fix for lost rows. `verify` is the command that tests that database's backup."""
+    return (
+        "unless you deleted the rows on purpose, see docs/restore.md. To list the tables, and end "
+        f"this warning: {verify}"
+    )
 
 
 def _find_missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Finding | None:

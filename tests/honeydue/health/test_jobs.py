@@ -8,6 +8,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue.clients.kubernetes.client import NAME
+from honeydue.health.findings import Finding
 from honeydue.health.jobs import job_problem
 
 DUE: Final = datetime(2027, 1, 10, 3, tzinfo=UTC)
@@ -65,3 +66,37 @@ def test_a_deploy_does_not_hide_a_run_that_hangs(is_manual: bool) -> None:
     assert "backup-3 has not finished" in problem.cause
     assert not job_problem(cron_job, [job(0)], deployed + timedelta(minutes=1))
     assert not job_problem(cron_job, [], deployed + timedelta(minutes=1)), "a new schedule"
+
+
+def restore_test(name: str) -> dict[str, Any]:
+    return backup() | {"metadata": about(name, 99) | {"labels": {NAME: "database"}}}
+
+
+def run_by_ops(name: str, days_ago: int, result: str) -> dict[str, Any]:
+    """Return the Job of `ops database verify`, which has no owner."""
+    metadata = about(f"{name}-now", days_ago) | {"labels": {NAME: "database"}}
+    return job(days_ago, result) | {"metadata": metadata}
+
+
+@pytest.mark.parametrize("name", ["database-verify", "database-verify-dsn-1a2b3c"])
+@pytest.mark.parametrize(
+    ("reason", "symptom"),
+    [("PodFailurePolicy", "lost rows"), ("BackoffLimitExceeded", "job failed")],
+)
+def test_a_failed_restore_test_warns_until_the_command_that_it_names_has_succeeded(
+    name: str, reason: str, symptom: str
+) -> None:
+    failed = job(2, "Failed", name)
+    failed["status"]["conditions"][0]["reason"] = reason
+
+    def problem_with(*others: dict[str, Any]) -> Finding | None:
+        return job_problem(restore_test(name), [failed, *others], DUE + timedelta(hours=1))
+
+    problem = problem_with()
+    assert problem
+    assert (problem.symptom, problem.critical) == (symptom, False)
+    assert problem.fix.endswith("ops database verify")
+    assert problem_with(run_by_ops(name, 3, "Complete"))
+    assert problem_with(run_by_ops(name, 1, "Failed"))
+    assert problem_with(run_by_ops("database-verify-other", 1, "Complete"))
+    assert not problem_with(run_by_ops(name, 1, "Complete"))

@@ -145,6 +145,59 @@ def test_a_backup_that_restic_skips_is_reported(
     assert "dedf038e" in stderr
 
 
+@pytest.mark.gate
+def test_status_reports_an_unreadable_backup_and_one_from_the_future(
+    bucket: Bucket, tmp_path: Path
+) -> None:
+    bucket.restic("init")
+    bucket.add("database", days=0.5)
+    (file,) = (tmp_path / "s3").glob("*/*/snapshots/*")
+    bucket.add("database", days=-0.02)
+    assert bucket.findings(days=1) == {}, "a clock may be half an hour ahead"
+    bucket.add("database", days=-0.1)
+    assert list(bucket.findings(days=1)) == ["the database's backups: wrong date"]
+
+    file.write_bytes(bytes(file.stat().st_size))
+    for cached in tmp_path.glob(f"*/snapshots/*/{file.name}"):
+        cached.unlink()
+
+    assert "the database's backups: unreadable" in bucket.findings(days=1)
+
+
+@pytest.mark.parametrize("fault", ["unreadable", "unreadable in restic 0.20", "in the future"])
+def test_if_the_newest_backup_is_in_doubt_only_an_id_restores(
+    prod: FakeProduction, fault: str
+) -> None:
+    jobs = Jobs(prod)
+    FakeProgram(prod).up({})
+    now = datetime.now(UTC)
+    job = resource("kubernetes:batch/v1:CronJob", "database-backup", created=now.isoformat())
+    prod.pulumi.resources.append(job)
+    good = {"id": "0123abcd", "paths": [backups.BACKUP], "time": now.isoformat()}
+    future = good | {"id": "dedf038e", "time": (now + timedelta(hours=2)).isoformat()}
+    cause = "failed to load snapshot dedf038e: invalid data returned"
+    error = json.dumps({"message_type": "exit_error", "code": 1, "message": cause})
+    scripts = {
+        "unreadable": f"echo 'Ignoring \"dedf038ec7\": {cause}' >&2; echo '{json.dumps([good])}'",
+        "unreadable in restic 0.20": f"echo '{error}' >&2; exit 1",
+        "in the future": f"echo '{json.dumps([good, future])}'",
+    }
+    prod.install_tool("restic", scripts[fault])
+
+    (finding,) = (found for found in prod.findings() if "dedf038e" in json.dumps(found))
+    assert finding["critical"]
+    prod.refuses("database restore latest copy --yes", "a backup's ID")
+    assert prod.ops("database restore 0123abcd copy --yes") == 0
+    assert [variables["SNAPSHOT"] for variables in jobs.variables] == ["0123abcd"]
+    assert "another database" not in prod.output
+
+
+def test_verify_tells_its_job_that_the_operator_reads_the_lost_rows(prod: FakeProduction) -> None:
+    jobs = Jobs(prod)
+    assert prod.ops("database verify") == 0
+    assert (jobs.names, jobs.variables) == (["database-verify-now"], [{"ATTENDED": "yes"}])
+
+
 def test_an_outage_after_the_first_request_still_counts_as_unreachable(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from honeydue.release.workloads.database_runs import Exit
 from tests.support import sample
 from tests.support.declared import declared
 from tests.support.fake_workloads import BACKUPS
@@ -55,3 +56,13 @@ def test_a_size_without_its_unit_is_refused(key: str) -> None:
     (problem,) = sample.problems(backups)
     assert f"database.backups.{key}" in str(problem)
     assert "a size with its unit" in str(problem)
+
+
+def test_only_lost_rows_fail_a_job_by_its_policy() -> None:
+    """The heartbeat takes the reason `PodFailurePolicy` for lost rows."""
+    rules = {}
+    for job in declared().all("CronJob"):
+        if policy := job.inputs["spec"]["jobTemplate"]["spec"].get("podFailurePolicy"):
+            rules[job.name] = policy["rules"]
+    codes = {"containerName": "record", "operator": "In", "values": [Exit.LOST_ROWS]}
+    assert rules == {"database-verify": [{"action": "FailJob", "onExitCodes": codes}]}

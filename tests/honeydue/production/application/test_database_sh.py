@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import json
 import os
 import re
 import select
@@ -18,7 +19,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingTCPServer
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
@@ -107,6 +108,12 @@ def databases(server: Postgres) -> set[str]:
     return set(listed) - {NAME, "postgres", "template0", "template1"}
 
 
+def list_snapshots(pods: Pods, stored_path: str) -> list[dict[str, Any]]:
+    command = as_postgres("restic", "snapshots", "--json", f"--path={stored_path}")
+    variables = {"PATH": pods.clients, **pods.environment}
+    return list(json.loads(subprocess.check_output(command, env=variables)))
+
+
 @pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
 def test_the_script_passes_shellcheck() -> None:
     subprocess.run(["shellcheck", str(SCRIPT)], check=True)
@@ -178,30 +185,92 @@ def test_another_database_is_lost_and_restored_and_the_main_backups_are_untouche
     assert sorted(pods.bucket.rglob("*")) == before
 
 
+def paste_the_documented_restore(pods: Pods, **more: str) -> Done:
+    """Run the page's commands as an interactive shell would, which continues after a failure."""
+    (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
+    return subprocess.run(
+        as_postgres("sh", "-c", block), cwd=pods.folder,
+        env={"PATH": pods.clients, **pods.environment, **more},
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
+    )  # fmt: skip
+
+
 def test_the_documented_commands_restore_without_this_program(pods: Pods, server: Postgres) -> None:
     server.query("CREATE TABLE notes AS SELECT 1 AS n")
     pods.job("dump", "store")
-    (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
     server.admin(f"DROP DATABASE {NAME}")
-    subprocess.run(
-        as_postgres("sh", "-ec", block), cwd=pods.folder, check=True,
-        env={"PATH": pods.clients, **pods.environment},
-    )  # fmt: skip
+    assert paste_the_documented_restore(pods).returncode == 0
     assert server.query("SELECT n FROM notes") == "1"
 
 
-def test_verify_reports_vanished_rows_and_tables(pods: Pods, server: Postgres) -> None:
+def test_the_documented_commands_leave_a_live_database_alone(pods: Pods, server: Postgres) -> None:
+    server.query("CREATE TABLE tokens (id serial); INSERT INTO tokens DEFAULT VALUES")
+    pods.job("dump", "store")
+    server.query("INSERT INTO tokens DEFAULT VALUES; DELETE FROM tokens")
+
+    assert "already exists" in paste_the_documented_restore(pods).stdout
+    assert paste_the_documented_restore(pods, PGDATABASE="restored").returncode == 0
+
+    live = "SELECT (SELECT count(*) FROM tokens), last_value FROM tokens_id_seq"
+    assert server.query(live) == "0|2"
+    assert server.query("TABLE tokens", database="restored") == "1"
+
+
+@older
+def test_the_documented_commands_tolerate_an_older_server_and_a_vendors_extension(
+    tmp_path: Path,
+) -> None:
+    with Postgres(tmp_path / "old", programs=DEBIAN) as server:
+        server.query("CREATE EXTENSION pg_stat_statements", user="postgres")
+        server.query(TASKS)
+        pods = Pods(tmp_path, server)
+        pods.job("dump", "store")
+        output = paste_the_documented_restore(pods, PGDATABASE="restored").stdout
+        assert "transaction_timeout" in output
+        assert "permission denied to create extension" in output
+        assert server.query("SELECT count(*) FROM tasks", database="restored") == "1000"
+
+
+def test_an_unreadable_backup_does_not_stop_the_restore_of_another(
+    pods: Pods, server: Postgres
+) -> None:
+    server.query(TASKS)
+    (good,) = re.findall(r"id=(\w+)", pods.job("dump", "store", "test", "record"))
+    (bad,) = re.findall(r"id=(\w+)", pods.job("dump", "store"))
+    (file,) = (pods.bucket / "snapshots").glob(f"{bad}*")
+    file.chmod(0o600)
+    file.write_bytes(b"damaged" * 20)
+
+    assert "has all rows" in pods.job("fetch", "restore", SNAPSHOT=good, INTO="restored")
+
+    file.unlink()  # as the page advises
+    assert "restored 1 tables" in pods.job("fetch", "test", "record")
+
+
+def test_lost_rows_fail_every_weekly_test_until_the_operator_has_seen_them(
+    pods: Pods, server: Postgres
+) -> None:
     server.query("CREATE TABLE people AS SELECT generate_series(1, 100) AS n")
     server.query("CREATE TABLE homes AS SELECT 1 AS n; CREATE TABLE old ()")
     pods.job("dump", "store")
     assert pods.job("fetch", "test", "record") == "restored 3 tables with 101 rows\n"
     server.query("DELETE FROM people; DROP TABLE old")
     pods.job("dump", "store")
-    output = pods.job("fetch", "test", "record")
-    assert "people has 0 rows, and had 100\n" in output
-    assert "old is gone\n" in output
-    assert "homes" not in output
-    assert pods.job("fetch", "test") == "restored 2 tables with 1 rows\n", "it is said once"
+    lost = ["old is gone", "people has 0 rows, and had 100"]
+    for week in (2, 3):
+        pods.job("fetch", "test")
+        done = pods.step("record")
+        assert (done.returncode, sorted(done.stdout.splitlines())) == (Exit.LOST_ROWS, lost)
+        assert len(list_snapshots(pods, "/rows")) == week, "the test is recorded"
+        assert "old is gone" in str(list_snapshots(pods, "/rows")[-1]["tags"]), "for status"
+        server.query("INSERT INTO people SELECT generate_series(1, 100)")  # others than the lost
+        pods.job("dump", "store")
+
+    output = pods.job("fetch", "test", "record", ATTENDED="yes")
+
+    assert set(lost) < set(output.splitlines())
+    assert not any(list_snapshots(pods, "/rows")[-1].get("tags", ()))
+    assert pods.job("fetch", "test", "record") == "restored 2 tables with 201 rows\n"
 
 
 def test_the_restore_test_counts_hidden_rows_but_runs_no_index_as_superuser(
@@ -249,7 +318,15 @@ def test_a_backup_without_a_table_is_not_stored_and_is_an_error_except_in_a_depl
 ) -> None:
     assert pods.step("dump").returncode == Exit.NO_TABLES
     pods.job("dump", "store", PURPOSE="before revision 1")
-    assert not pods.bucket.exists()
+    assert not list_snapshots(pods, "/database")
+
+
+def test_a_deploy_tries_the_bucket_although_the_database_has_no_tables(pods: Pods) -> None:
+    pods.job("dump", "store", PURPOSE="before revision 1")
+    assert pods.step("store", RESTIC_PASSWORD="another").returncode == 12
+    mistyped = pods.bucket.with_name("mistyped")
+    mistyped.symlink_to("missing/bucket")  # It does not exist, and cannot be created.
+    assert pods.step("store", RESTIC_REPOSITORY=str(mistyped)).returncode
 
 
 @pytest.mark.parametrize("statement", ["ALTER TABLE notes ADD done boolean", "TRUNCATE notes"])
