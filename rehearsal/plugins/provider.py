@@ -104,6 +104,10 @@ class Resource:
         """Return the resource's live properties. Raises NotFoundError if it does not exist."""
         return step.outputs
 
+    def find(self, api: Any, step: Step) -> tuple[str, Properties]:
+        """Return the ID and the inputs of the resource that `step.id` names in an import."""
+        raise ProviderError(f"an import of {step.type} {_missing_in(step.type)}")
+
     def update(self, api: Any, step: Step) -> Properties:
         raise NotImplementedError
 
@@ -166,6 +170,9 @@ class Provider:
         actual = resource.kept(step.old, resource.read(self.api, step))
         inputs = {name: actual.get(name, value) for name, value in step.old.items()}
         return inputs, step.outputs | actual
+
+    def find(self, step: Step) -> tuple[str, Properties]:
+        return self._resource(step.type).find(self.api, step)
 
     def update(self, step: Step) -> Properties:
         resource = self._resource(step.type)

@@ -205,11 +205,15 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
     def Read(self, request: Any, configured: Configured) -> Any:
         try:
             step = configured.step(request, old="inputs", outputs="properties")
-            inputs, outputs = configured.provider.read(step)
+            if step.old or step.outputs:
+                id_, (inputs, outputs) = request.id, configured.provider.read(step)
+            else:  # An import has only an ID.
+                id_, inputs = configured.provider.find(step)
+                outputs = inputs
         except NotFoundError:  # A response without an ID means that the resource is gone.
             return provider_pb2.ReadResponse()
         return provider_pb2.ReadResponse(
-            id=request.id, inputs=_struct(inputs), properties=_struct(outputs)
+            id=id_, inputs=_struct(inputs), properties=_struct(outputs)
         )
 
     @_of_resource

@@ -139,6 +139,10 @@ def no_calls(token: str, _: Properties) -> Mapping[str, Any]:
     raise AssertionError(f"unexpected invoke {token}")
 
 
+def on_stack_outputs(_: Properties) -> None:
+    """Called whenever the program registers the stack's outputs. A test may replace this."""
+
+
 class _Monitor(mocks.MockMonitor):
     def __init__(self, recording: Recording, outputs: Outputs, call: Call) -> None:
         super().__init__(None)  # type: ignore[arg-type]  # it is asked itself
@@ -215,6 +219,8 @@ class _Monitor(mocks.MockMonitor):
         self._recording.requests.append(json_format.MessageToDict(request))
         plain, _ = _plain(json_format.MessageToDict(request.outputs))
         self._recording.component_outputs[request.urn] = plain
+        if "pulumi:pulumi:Stack::" in request.urn:
+            on_stack_outputs(plain)
         for recorded in self._recording:
             if recorded.urn == request.urn:
                 recorded.outputs.update(plain)

@@ -10,8 +10,6 @@ from rehearsal.home import REPOSITORY
 STACKS: Final = Path(__file__).with_name("stacks")
 PRODUCTION: Final = STACKS / "Pulumi.prod.yaml"
 REHEARSAL: Final = STACKS / "Pulumi.rehearsal.yaml"
-EXTRAS: Final = STACKS / "extras.py"
-"""examples/extras/__main__.py"""
 TEMPLATE: Final = REPOSITORY / "honeydue/template"
 NEUTRAL: Final = TEMPLATE / "Pulumi.prod.yaml"
 TRIAL: Final = REPOSITORY / "honeydue/ops/setup/Pulumi.trial.yaml"

@@ -18,6 +18,7 @@ from honeydue.release.history.revision import Revision
 from honeydue.release.planning.dangers import find_missed_changes
 from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
+from honeydue.release.report.unapplied import warn_of_own_resources
 
 
 def check_taints(readings: Readings) -> Iterator[Line]:
@@ -68,10 +69,17 @@ def _warn_of_an_older_version(deployed: Revision) -> Finding:
 
 
 def _check_last_update(readings: Readings) -> Iterator[Finding]:
-    """Report a failed or interrupted Pulumi update, or a refresh that no update has followed."""
+    """Report a failed or interrupted Pulumi update, or a refresh that no update has followed.
+
+    `ops repair` would finish such an update, but not the operator's own resources.
+    """
     last = next((run for run in readings.updates if _changes_the_state(run)), None)
     has_failed = last and (last.kind, last.result) == ("update", "failed")
-    if has_failed or readings.state.pending:
+    state = readings.state
+    may_be_the_operators = has_failed and state.declared_own_resources and not state.pending
+    if may_be_the_operators or state.missing_own_resources:
+        yield warn_of_own_resources(state, readings.history, readings.stack.settings.decrypted())
+    if state.pending or (has_failed and not may_be_the_operators):
         cause = "the update failed or was interrupted, so it may be only partly applied"
         yield warning_about("a Pulumi update", "unfinished", cause, kind=Kind.UNFINISHED)
     elif last and last.kind == "refresh":

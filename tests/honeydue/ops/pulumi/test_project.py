@@ -46,7 +46,7 @@ def install(
     installation.source.cache_clear()
 
 
-@pytest.mark.parametrize("folder", ["examples/extras", "/"])
+@pytest.mark.parametrize("folder", ["examples", "/"])
 def test_a_clone_is_found_from_anywhere(folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(REPOSITORY / folder)
     assert project.find() == REPOSITORY
@@ -68,9 +68,10 @@ def test_a_package_searches_only_upwards(
 
 @pytest.fixture
 def other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Enter the extras of a second clone, which has no virtualenv yet."""
+    """Enter another Pulumi project inside a second clone, which has no virtualenv yet."""
     folder = tmp_path / "anna's clone"
-    shutil.copytree(REPOSITORY / "examples/extras", folder / "examples/extras")
+    (folder / "examples/extras").mkdir(parents=True)
+    (folder / "examples/extras/Pulumi.yaml").write_text("name: honeydue-extras\n")
     shutil.copy(REPOSITORY / "Pulumi.yaml", folder)
     monkeypatch.chdir(folder / "examples/extras")
     monkeypatch.setattr("signal.signal", lambda *_: None)

@@ -32,3 +32,11 @@ def test_losing_a_cloud_resource_or_a_key_is_dangerous(
 def test_yes_alone_deploys_no_plan_that_deletes_a_server(prod: FakeProduction) -> None:
     prod.pulumi.steps = [("delete", SERVER, "honeydue-3")]
     prod.refuses("deploy --settings-only --yes", "honeydue-3 will be deleted")
+
+
+def test_the_preview_names_the_resources(prod: FakeProduction) -> None:
+    prod.pulumi.steps = [("update", SERVER, "honeydue-2"), ("update", SERVER, "honeydue-1")]
+    prod.pulumi.steps += [("create", RECORD, f"r{number}") for number in range(8)]
+    prod.ops("deploy --settings-only --dry-run")
+    assert "will update Server honeydue-1, honeydue-2\n" in prod.output
+    assert "will create DnsRecord r0, r1, r2, r3, r4, r5 and 2 more\n" in prod.output

@@ -87,6 +87,12 @@ def test_a_spec_is_repeated_whatever_its_types_unless_it_is_too_large() -> None:
     assert len(str(large["metadata"])) < 1000, "Kubernetes allows 256 KiB of annotations"
 
 
+def test_the_copy_that_version_5_1_has_stored_still_shows_a_refreshed_change() -> None:
+    annotations = {"honeydue.com/declared-spec": '{"replicas": 3}'}
+    refreshed = {"metadata": {"annotations": annotations}, "spec": {"replicas": 0}}
+    assert restore_declared_spec(refreshed)["spec"] == {"replicas": 3}
+
+
 def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
     assert chart.VERSION == TRAEFIK_CHART, "the rehearsal has another one"
     values = traefik_values(namespace="honeydue", trusted_ips=["173.245.48.0/20"])

@@ -3,7 +3,9 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/declared: '{"replicas": 3}'
-    honeydue.com/declared-spec: '{"replicas": 3, "revision_history_limit": 10, "progress_deadline_seconds":
+    honeydue.com/image-tag: 237c6b8
+    honeydue.com/revision: '1'
+    honeydue.com/spec-copy: 'spec={"replicas": 3, "revision_history_limit": 10, "progress_deadline_seconds":
       840, "min_ready_seconds": 5, "selector": {"match_labels": {"app.kubernetes.io/name":
       "api"}}, "strategy": {"type": "RollingUpdate", "rolling_update": {"max_unavailable":
       0, "max_surge": 1}}, "template": {"metadata": {"labels": {"app.kubernetes.io/name":
@@ -49,8 +51,6 @@ metadata:
       "kubernetes.io/hostname", "when_unsatisfiable": "DoNotSchedule", "node_taints_policy":
       "Honor", "label_selector": {"match_labels": {"app.kubernetes.io/name": "api"}},
       "match_label_keys": ["pod-template-hash"]}]}}}'
-    honeydue.com/image-tag: 237c6b8
-    honeydue.com/revision: '1'
     honeydue.com/spec-hash: 7e6ae94a27
     kubernetes.io/change-cause: honeydue revision 1, commit 237c6b8
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue

@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/declared: '{"replicas": 1}'
-    honeydue.com/declared-spec: '{"replicas": 1, "revision_history_limit": 10, "progress_deadline_seconds":
+    honeydue.com/spec-copy: 'spec={"replicas": 1, "revision_history_limit": 10, "progress_deadline_seconds":
       600, "selector": {"match_labels": {"app.kubernetes.io/name": "redis"}}, "strategy":
       {"type": "RollingUpdate", "rolling_update": {"max_unavailable": 0, "max_surge":
       1}}, "template": {"metadata": {"labels": {"app.kubernetes.io/name": "redis",
