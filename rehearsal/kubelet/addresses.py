@@ -53,7 +53,8 @@ class Program:
     ports: Mapping[int, Address] = field(default_factory=dict)
 
 
-Start = Callable[[Container, "Kubelets"], Program]
+Start = Callable[[Container, "Kubelets"], Program | None]
+"""Returns the process for a container, or None to simulate that container as usual."""
 
 
 @dataclass(eq=False)

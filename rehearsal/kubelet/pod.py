@@ -303,7 +303,7 @@ class Pod:
             self._wait()
         return 0
 
-    def _start_process(self, container: _Container, start: Start) -> Program:
+    def _start_process(self, container: _Container, start: Start) -> Program | None:
         """Start the local process that runs in place of the container.
 
         Retry until the ConfigMaps and Secrets that the container references can be read.
@@ -319,6 +319,8 @@ class Pod:
                 # The Node authorizer may also learn of the pod slightly later than the kubelet.
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
+        if not program:
+            return None
         kubelets = self._node.kubelets
         self._paths = resolved.paths
         name = self.pod["metadata"]["name"]

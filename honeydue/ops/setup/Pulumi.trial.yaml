@@ -8,6 +8,7 @@ config:
       environment: { MESSAGE: Hello }
       replicas: 3
       port: 8000
+      healthcheck: /
       smokeTest: [/index.html] # A release that fails this request is rejected.
       hosts: [honeydue] # The stack's name is appended: honeydue-trial.example.com
 
