@@ -36,7 +36,7 @@ from honeydue.config.loading import stack_file
 from honeydue.config.models.settings import Settings
 from honeydue.diagnostics.urls import create_client
 from honeydue.errors import OpsError
-from honeydue.health.records import public_name
+from honeydue.health.records import node_of_record, public_name
 from honeydue.local import processes
 from honeydue.local.masking import mask_of
 from honeydue.local.waiting import wait_until
@@ -216,7 +216,7 @@ class Trial:
         self._require_page("Goodbye")
 
     def audit(self) -> str:
-        export = run("pulumi", "stack", "export")
+        export = self.stack.backend.export().text
         done = processes.run("jq", "-f", "scripts/audit/revisions.jq", stdin=export)
         if done.returncode:
             raise OpsError(done.stderr)
@@ -233,6 +233,9 @@ class Trial:
         """Do only the first step of `ops rebuild`, which would also power the node on."""
         self.stack.clear_cache()
         dns.take_out(self.stack, dead=self.nodes[:1], alive=self.nodes[1:])
+        serving = [record for record in self.cloudflare.records() if record.name == self.host]
+        if self.nodes[0] in map(node_of_record, serving):
+            raise OpsError(f"{self.nodes[0]} is still in DNS")
         return self._measure()
 
     def rebuild(self) -> None:
