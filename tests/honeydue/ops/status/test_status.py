@@ -119,6 +119,21 @@ def test_only_turning_bot_fight_mode_off_is_advised(prod: FakeProduction) -> Non
     assert "allow" not in prod.output
 
 
+@pytest.mark.parametrize(("challenged", "expected"), [("/", "unknown"), ("/shop", "healthy")])
+def test_production_is_unknown_if_cloudflare_challenges_every_url(
+    prod: FakeProduction, challenged: str, expected: str
+) -> None:
+    @Request.application
+    def cloudflare(request: Request) -> Response:
+        if request.path.startswith(challenged):
+            return Response(status=403, headers={"CF-Mitigated": "challenge"})
+        return Response("healthy")
+
+    FakeProgram(prod).up({"services.api.smokeTest": ["/shop"]})
+    prod.network.apps[HOST] = cloudflare
+    assert verdict(prod) == expected
+
+
 def test_a_deleted_traefik_is_named_with_the_repair(prod: FakeProduction) -> None:
     faults.deleted_traefik(prod)
     prod.network.apps[HOST] = Response(status=521)

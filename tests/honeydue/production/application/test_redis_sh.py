@@ -515,6 +515,31 @@ def test_a_new_pod_is_not_ready_until_its_keys_are_on_its_disk(
     assert not new.step("ready")
 
 
+@pytest.mark.skipif(not shutil.which("prlimit"), reason="prlimit is not installed")
+def test_a_new_pod_cures_a_redis_that_cannot_write_to_its_disk(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    """A limit on the size of its files simulates the full disk."""
+    old, new = pods
+    old.end(signal.SIGTERM)
+    wrapper = old.folder / "redis-server"
+    wrapper.write_text(wrapper.read_text().replace("exec ", "trap '' XFSZ\nexec "))
+    old.start_and_wait()
+    assert old.process
+    subprocess.run(["prlimit", f"--pid={old.process.pid}", "--fsize=1"], check=True)
+    soon(lambda: "MISCONF" in old.execute("SET", "1", "1"))
+    assert not old.step("ready")
+    assert "aof_last_write_status:err" in old.execute("INFO")
+    old.dns.write_text("")
+
+    new.start_and_wait()
+    new.dns.write_text(new.address)
+    assert old.step("stop")
+
+    soon(lambda: new.execute("SET", "a", "b") == "OK")
+    assert new.execute("DBSIZE") == "20001"
+
+
 def test_the_book_recovers_the_keys_of_a_standby_that_an_empty_start_has_missed(
     pods: tuple[RedisPod, RedisPod], add: Add
 ) -> None:
