@@ -151,3 +151,13 @@ def test_status_says_when_a_dead_node_has_left_dns(prod: FakeProduction, fault: 
     assert "out of DNS" in prod.findings()[0]["cause"]
     del prod.network.apps[CLOUDFLARE]
     assert "is out of DNS" not in prod.findings()[0]["cause"]
+
+
+def test_a_node_stays_drained_if_hetzner_cannot_power_it_on_yet(prod: FakeProduction) -> None:
+    drain(prod, off=True)
+    before = prod.findings()
+    prod.clouds.hetzner.refuse("forbidden", "POST *poweron")
+
+    assert prod.ops("nodes restart honeydue-2 --yes") != 0
+
+    assert prod.findings() == before
