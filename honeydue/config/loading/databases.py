@@ -10,6 +10,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from honeydue import suggest
+from honeydue.config.loading import secret_names
 from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
 from honeydue.config.models import other_databases, variables
 from honeydue.config.models.base import Error, Place
@@ -137,19 +138,10 @@ def _is_replaceable(use: Use) -> bool:
 
 
 def _name_a_secret(use: Use, settings: Settings) -> str:
-    """Return the name to suggest for a secret with this address.
-
-    A shared variable keeps its name. Any other gets an unused name that begins with its service's,
-    because a service's own DATABASE_URL must not reach the services with all secrets.
-    """
-    if use.place[0] == "environment":
-        return str(use.place[-1])
-    parts = use.place[1:] if _is_replaceable(use) else (use.place[1], "database_url")
-    name = re.sub(r"\W", "_", "_".join(str(part) for part in parts if part != "environment"))
-    name = name.upper()
-    while name in settings.secrets or name in settings.environment:
-        name += "_2"
-    return name
+    """Return the name to suggest for a secret with this address."""
+    if use.place[0] == "environment" or _is_replaceable(use):
+        return secret_names.choose_name(use.place, settings)
+    return secret_names.choose_name((*use.place[:2], "DATABASE_URL"), settings)
 
 
 def _refer_to_secret(

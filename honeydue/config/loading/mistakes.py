@@ -17,6 +17,7 @@ from typing import Final
 
 from honeydue.config.changes import Config, leaves, leaves_of_file, short_name, value
 from honeydue.config.loading import (
+    call_mistakes,
     databases,
     keys,
     limits,
@@ -31,6 +32,7 @@ from honeydue.config.models.base import UNKNOWN, Error, Place
 from honeydue.config.models.move import RETIRED_KEYS, Move
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
+from honeydue.config.models.texts import list_texts, strip_comments
 from honeydue.config.models.traefik import IpStrategy
 from honeydue.config.networks import PINNED
 from honeydue.config.stacks import APPLICATION
@@ -60,7 +62,7 @@ def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
     for place, setting in leaves(given):
         if not isinstance(setting, str):
             continue
-        text = setting.replace(zone, "own.zone")  # The zone may be example.com.
+        text = _hide_zone(setting, zone)
         # A variable may be `todo`, but no secret is.
         text = text.upper() if place[0] == "secrets" else text
         if place[0] in ("environment", "secrets") and validators.is_placeholder(text):
@@ -73,6 +75,11 @@ def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
                 check(validators.clean_key_file(setting))
             except ValueError as error:
                 yield Error(place, str(error))
+
+
+def _hide_zone(text: str, zone: str) -> str:
+    """Replace the stack's own zone, which is no placeholder even if it is example.com."""
+    return text.replace(zone, "own.zone")
 
 
 def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
@@ -103,11 +110,33 @@ def find_in_settings(settings: Settings) -> Iterator[Error]:
     yield from _check_public_variables(settings)
     yield from plaintext_mistakes.find_errors(settings)
     yield from reference_mistakes.find_errors(settings)
+    yield from _check_placeholders_in_services(settings)
+    yield from call_mistakes.find_errors(settings)
     yield from _check_safeguards(settings)
     yield from databases.find_errors(settings)
     for service in settings.services.values():
         yield from _check_service(service)
         yield from _check_allow_lists(service)
+
+
+def _check_placeholders_in_services(settings: Settings) -> Iterator[Error]:
+    """Yield an error for a sample's placeholder in a service's variable, build argument or file.
+
+    A file may mention example.com for its own reasons, so only a marker such as CHANGE-ME counts.
+    """
+    for text in list_texts(settings):
+        if text.kind == "file":
+            is_unchanged = validators.asks_to_be_changed(strip_comments(text.value))
+            cause = "still has a placeholder such as CHANGE-ME or REPLACE_ME"
+        elif text.service and text.kind in ("variable", "argument"):
+            is_unchanged = validators.is_placeholder(_hide_zone(text.value, settings.dns.zone))
+            cause = "still has a sample's placeholder"
+        else:
+            continue
+        if is_unchanged:
+            fix = f"write your own value in Pulumi.{settings.stack}.yaml"
+            secret = f"If it is a secret: {plaintext_mistakes.describe_encrypting(text)}"
+            yield Error(text.place, cause, fix + NEXT_LINE + secret)
 
 
 def _check_safeguards(settings: Settings) -> Iterator[Error]:

@@ -6,6 +6,7 @@ A false alarm costs one line in `honeydue:public`, so only the common exceptions
 """
 
 import re
+from collections.abc import Collection
 from typing import Final
 
 from honeydue.config.models.base import Place
@@ -35,6 +36,8 @@ _NAMES_AN_ID: Final = re.compile(
         ) s? $""",
     re.VERBOSE,
 )
+_UPSTREAMS: Final = ("proxy pass", "cgi pass", "uwsgi pass", "grpc pass", "memcached pass")
+"""In nginx, these name an address such as `backend:8000`, and no password."""
 
 # Values
 
@@ -56,7 +59,7 @@ _IS_NO_PASSWORD: Final = re.compile(
       | \$[({{]\w+([\s:].*)? | [a-z_.]+[(\[]         # code: $(cat file), os.getenv(
       | [{{`].* | [|>]-?                             # a template, or a section of YAML
       | [~.]?/[\w./-]* | [\w./-]+\.(pem|key|json)    # a path
-      | .*://.* | [a-z.-]+:\d+                       # an address
+      | .*://.*                                      # a URL
       | (?i: true|false|yes|no|on|off|none|null|auto|(en|dis)abled| )  # a switch, or nothing
       | -?\d{{1,3}} | (\d{{1,5}}(ms|[smhdk]))+       # a small number, or a duration: 1h30m""",
     re.VERBOSE | re.DOTALL,
@@ -103,12 +106,23 @@ def has_a_secret(place: Place, setting: object) -> bool:
 def _looks_secret(name: str, text: str) -> bool:
     if _has_a_password_or_a_key(text):
         return True
+    ids = set()
     for key, value in [*_PAIR.findall(text), *_OPTION.findall(text)]:
         if _is_secret_value(_split_into_words(key), value):
             return True
         if _NAMES_AN_ID.search(_split_into_words(key)):
-            text = text.replace(value, "ID")  # Without its name, it would look generated.
-    return _is_secret_value(_split_into_words(name), text)
+            ids.add(value)
+    return _is_secret_value(_split_into_words(name), _hide_ids(text, ids))
+
+
+def _hide_ids(text: str, ids: Collection[str]) -> str:
+    """Replace each ID with a harmless word, because without its name it would look generated.
+
+    One ID may be a part of another, as `google` is of a client ID, so the longest comes first.
+    """
+    for value in sorted(ids, key=len, reverse=True):
+        text = re.sub(rf"(?<![A-Za-z0-9]){re.escape(value)}(?![A-Za-z0-9])", "id", text)
+    return text
 
 
 def _split_into_words(name: str) -> str:
@@ -126,7 +140,8 @@ def _has_a_password_or_a_key(text: str) -> bool:
 def _is_secret_value(name: str, value: str) -> bool:
     is_a_count = name.endswith("token") and re.fullmatch(r"\d{1,7}", value)  # max token
     is_a_flag = name.startswith("no ")  # psql --no-password app
-    is_exempt = is_a_count or is_a_flag or _IS_NO_PASSWORD.fullmatch(value)
+    is_an_upstream = name.endswith(_UPSTREAMS) and re.fullmatch(r"[a-z.-]+:\d+", value)
+    is_exempt = is_a_count or is_a_flag or is_an_upstream or _IS_NO_PASSWORD.fullmatch(value)
     if _NAMES_A_SECRET.search(name) and not is_exempt:
         return True
     if _NAMES_AN_ID.search(name):
@@ -134,20 +149,38 @@ def _is_secret_value(name: str, value: str) -> bool:
     # Only a webhook's URL is its own password. That of a login page may have an ID in it.
     is_a_page = "hook" not in name and re.fullmatch(r"\w+://[^@]*", value)
     if re.search(rf"{HINTS_AT_A_SECRET}s?\d*\b", name) and not is_a_page:
-        return _looks_generated(value, shortest=10, symbols="!#$%^*+@&()=")
+        symbols, is_mixed = "!#$%^*+@&()=", _is_mixed(value)
+        return _looks_generated(value, shortest=10, symbols=symbols, trusts_words=not is_mixed)
     return _looks_generated(value, shortest=20, symbols="!#$%^*+")
 
 
-def _looks_generated(text: str, shortest: int, symbols: str) -> bool:
+def _is_mixed(value: str) -> bool:
+    """Return True if a value mixes its characters as a browser's generated password does.
+
+    Some of such a password's parts are harmless words by chance, or all, as in
+    `Rumtiv-hyqpa4-zedcob`. In a name such as `X-Hub-Signature-256` or `MyApp-v2-production`, every
+    part is a word, and no digit touches a long one.
+    """
+    has_both_cases = value not in (value.lower(), value.upper())
+    if not (re.fullmatch(r"[\w.:!-]{15,}", value) and has_both_cases and re.search(r"\d", value)):
+        return False
+    has_a_digit_in_a_word = bool(re.search(r"[A-Za-z]{5}\d|\d[A-Za-z]{5}", value))
+    words = re.findall(r"[A-Za-z0-9]+", value)
+    return has_a_digit_in_a_word or not all(re.fullmatch(HARMLESS_WORD, word) for word in words)
+
+
+def _looks_generated(text: str, shortest: int, symbols: str, *, trusts_words: bool = True) -> bool:
     """Return True if the text has a known kind of token, or a part that looks random.
 
     A part without spaces or commas looks random if its `symbols` and its characters outside
     harmless words add up to `shortest`. References and public parts, such as hosts, are ignored.
+    Without `trusts_words`, no word is harmless.
     """
     text = re.sub(REFERENCE, " ", _PUBLIC_PART.sub(" ", text))
     for part in re.split(r"[\s,]+", text):
         words = [word for word in re.findall(r"[A-Za-z0-9]+", part) if len(set(word)) > 1]
-        letters = sum(len(word) for word in words if not re.fullmatch(HARMLESS_WORD, word))
-        if letters + sum(map(part.count, symbols)) >= shortest:
+        if trusts_words:
+            words = [word for word in words if not re.fullmatch(HARMLESS_WORD, word)]
+        if sum(map(len, words)) + sum(map(part.count, symbols)) >= shortest:
             return True
     return bool(_KNOWN_TOKEN.search(text))

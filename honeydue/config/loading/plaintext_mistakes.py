@@ -1,10 +1,10 @@
 """The rule of mistakes.py about secrets in plaintext. plaintext.py recognizes them."""
 
-import re
 import shlex
 from collections.abc import Iterator
 
 from honeydue.config.changes import short_name
+from honeydue.config.loading import secret_names
 from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
 from honeydue.config.loading.plaintext import is_secret
 from honeydue.config.models.base import Error, Place
@@ -75,18 +75,11 @@ def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings)
             "Traefik can take a header's value from no secret, so let the application set or check "
             "it. For a login, use a basicAuth middleware"
         )
-    if text.kind == "healthcheck":
-        return 'store it in honeydue:secrets, and write "$NAME" in a CMD-SHELL health check'
-    if text.kind == "file":
-        return "store the whole file in honeydue:secrets, and mount it with { secret: NAME }"
     if text.kind not in ("variable", "argument") or "patch" in text.place[2:3]:
-        return "store it in honeydue:secrets, list it in the service's `secrets`, and write $(NAME)"
+        return describe_encrypting(text)
 
-    stack, place, name = settings.stack, text.place, text.name
-    taken = [*settings.secrets, *settings.environment, *(other[-1] for other in places)]
-    if place[0] == "services" and taken.count(name) > 1:
-        name = "_".join(str(part).upper() for part in place[1:] if part != "environment")
-    name = re.sub(r"\W", "_", name)
+    stack, place = settings.stack, text.place
+    name = secret_names.choose_name(place, settings)
     store = suggest_set_command(stack, ("secrets", name), "", secret=True)
     if place[0] == "environment":
         return f"{store} && {suggest_remove_command(stack, place)}"
@@ -102,3 +95,16 @@ def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings)
         index = len(listed) + variables.index(place)
         steps.append(suggest_set_command(stack, (*place[:2], "secrets", index), name))
     return " && ".join(steps)
+
+
+def describe_encrypting(text: GivenText) -> str:
+    """Return how to turn a service's text into a secret, in words and without a command."""
+    prefix = secret_names.name_after_place(text.place[:2])
+    where = f"in honeydue:secrets, under a name that begins with {prefix}_"
+    if text.kind == "healthcheck":
+        return f'store it {where}, and write "$NAME" in a CMD-SHELL health check'
+    if text.kind == "file":
+        return f"store the whole file {where}, and mount it with {{ secret: NAME }}"
+    if text.kind == "argument":
+        return f"store it {where}, and list it in build.secrets"
+    return f"store it {where}, list it in the service's `secrets`, and write $(NAME)"

@@ -4,11 +4,13 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from honeydue.config.loading.plaintext import HINTS_AT_A_SECRET
 from honeydue.config.models.base import Error
 from honeydue.config.models.services import PRE_DEPLOY, Service, with_pre_deploy_jobs
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import GivenText, list_texts_by_pod
 from honeydue.config.models.variables import OF_REDIS, references
+from honeydue.errors import NEXT_LINE
 
 _IN_A_PASSWORD: Final = r"([A-Za-z0-9._~!$&'()*+,;=:-]|%[0-9A-Fa-f]{2})*"  # RFC 3986, userinfo
 _OF_COMPOSE: Final = re.compile(
@@ -16,6 +18,9 @@ _OF_COMPOSE: Final = re.compile(
       | \$\{ (\w+) (?::?[-?+].*)? \}    # ${SECRET_KEY}, ${SECRET_KEY:-default}""",
     re.VERBOSE,
 )
+_IN_CAPITALS: Final = r"[A-Z_][A-Z0-9_]*"
+_TEMPLATES: Final = ("TEMPLATE", "FORMAT", "PATTERN")
+"""A variable whose name ends in one of these has fields that the application fills."""
 _MOVE_IT: Final = "move it to a service's `environment`, or write the whole value"
 _INSTEAD: Final = {
     "file": "write the whole value. With a secret in it, store the whole file in honeydue:secrets, "
@@ -81,6 +86,34 @@ def _check_compose_syntax(text: GivenText, known: Collection[str]) -> Iterator[E
         cause = f"refers to {name} as Compose does, but nothing expands that, so it stays literal"
         fix = f"write $({name}) in a service's `environment`, or write the whole value"
         yield Error(text.place, cause, fix)
+    elif _is_meant_for_compose(text, name):
+        # The name is not printed, because the value may be a password after all.
+        cause = (
+            "refers to a variable as Compose does, but nothing expands that, so it stays literal"
+        )
+        steps = ["write the value itself"]
+        if text.service and text.is_expanded:
+            steps = [
+                "write the value itself. For a secret, list it in `secrets`, and write $(NAME)",
+                "If the application expands the reference itself, begin the value with $$",
+            ]
+        yield Error(text.place, cause, NEXT_LINE.join(steps))
+
+
+def _is_meant_for_compose(text: GivenText, name: str) -> bool:
+    """Return True if a whole value, `$NAME` or `${NAME}` with an unknown name, is a reference.
+
+    It may instead be a template, such as `${title}`, or a password, such as `$ecret1`.
+    """
+    if text.name.upper().endswith(_TEMPLATES):
+        return False
+    is_in_capitals = bool(re.fullmatch(_IN_CAPITALS, name))
+    if text.value.startswith("${"):
+        may_be_a_key = text.kind == "secret" or re.search(HINTS_AT_A_SECRET, text.name)
+        return is_in_capitals or bool(may_be_a_key)
+    if text.kind == "secret":
+        return is_in_capitals and "_" in name  # $UMMER2027 is a password.
+    return is_in_capitals
 
 
 def _check_double_dollars(text: GivenText) -> Iterator[Error]:
@@ -120,11 +153,7 @@ def _list_intended_references(text: str, known: Collection[str]) -> list[str]:
 
     A name that is unknown and not in capitals, as in `$(date)`, is meant for a shell.
     """
-    return [
-        name
-        for name in references(text)
-        if name in known or re.fullmatch(r"[A-Z_][A-Z0-9_]*", name)
-    ]
+    return [name for name in references(text) if name in known or re.fullmatch(_IN_CAPITALS, name)]
 
 
 def _check_unresolved_references(

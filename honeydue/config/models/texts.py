@@ -1,6 +1,6 @@
 """Lists every text of the settings that reaches a pod, a build or a route.
 
-The rules on plaintext secrets, on references and on other databases all judge this one list.
+The rules on secrets, references, placeholders, calls and other databases all judge this one list.
 """
 
 import re
@@ -86,6 +86,11 @@ def expand(text: GivenText, values: Mapping[str, str]) -> str:
     if text.kind == "variable" and text.service.environment.get(text.name) == text.value:
         return values[text.name]
     return variables.expand(text.value, values)
+
+
+def strip_comments(text: str) -> str:
+    """Return a file's text without the comments that begin with `#` or `//`."""
+    return re.sub(r"(?<!\S)(#|//).*", "", text)
 
 
 def texts_in(place: Place, setting: object) -> Iterator[GivenText]:

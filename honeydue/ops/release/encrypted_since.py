@@ -5,6 +5,7 @@ from typing import Any
 from honeydue.config import changes, release_settings
 from honeydue.config.changes import ENVIRONMENT, SECRETS, SERVICES, Config, value
 from honeydue.config.loading.plaintext import has_a_secret
+from honeydue.config.loading.secret_names import name_after_place
 from honeydue.config.models.service_config import ALL
 from honeydue.errors import OpsError
 from honeydue.release.history.history import History
@@ -27,13 +28,13 @@ def find_paths(file: Config, release: Config, history: History) -> list[str]:
     def is_encrypted(path: str, new: object) -> bool:
         setting = tuple(changes.short_name(path).split("."))
         for place, leaf in changes.leaves(new, setting):
-            if place[-2:-1] in (("environment",), ("args",)) and place[-1] in added:
+            is_a_variable = place[-2:-1] in (("environment",), ("args",))
+            names = (place[-1], name_after_place(place))
+            if is_a_variable and any(name in added for name in names):
                 return True
             if isinstance(leaf, str) and leaf in added.values():
                 return True
-            is_kept = any(
-                name == place[-1] or str(text) in str(leaf) for name, text in secrets if text
-            )
+            is_kept = any(name in names or str(text) in str(leaf) for name, text in secrets if text)
             if is_kept and has_a_secret(place, leaf):
                 return True
         return has_a_secret(setting, new) and "$(" in str(value(file, path))

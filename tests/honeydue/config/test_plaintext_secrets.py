@@ -45,6 +45,11 @@ SECRETS = [
     *(("STRIPE_SK", f"sk_live_{KEY}"), ("GIT_URL", f"https://ghp_{KEY}@github.com/a/b")),
     *(("SMTP_URL", "smtp://me@x.io:hunter2@smtp.x.io:587"), ("BLOB", f"https://x.io/?sig={KEY}")),
     *(("REDIS_ARGS", "--requirepass hunter2"), ("GITHUB_PAT", KEY), ("AUTH_HEADER", f"Bot {KEY}")),
+    *(("DB_PASS", "summer:2027"), ("SMTP_PASSWORD", "anna.lee:1984"), ("CONF", "db_pass=tea:42")),
+    # As Safari and Chrome generate them, with parts that resemble words.
+    *(("SECRET_KEY_BASE", "xokgyz-8dafpe-wivNus"), ("SECRET_KEY_BASE", "Rumtiv-hyqpa4-zedcob")),
+    *(("APP_KEY", "gipqaf-Tobnu3-vyzmek"), ("HASH_SALT", "Kqwvd7_HT4-bzRe")),
+    ("SECRET_KEY_BASE", "9ef:2bLZ69VEv:z"),
 ]
 HARMLESS = [
     *(("GIT_SHA", "3f9a1c7be0" * 4), ("TENANT_ID", UUID), ("PLAN", f"price_{LONG}")),
@@ -66,6 +71,9 @@ HARMLESS = [
     *(("KEYCLOAK_REALM", KEY), ("TOKENIZER", "Qwen2TokenizerFast"), ("AUTH_CLIENT_IDS", KEY)),
     *(("PASSWORD_HASHERS", "hashers.PBKDF2PasswordHasher"), ("API_TOKEN", "Bearer ${TOKEN}")),
     ("KMS_KEY", "arn:aws:kms:eu-west-1:123456789012:key/3f9a1c7b-e02d-4f6a-8c5e-1b7d9a0c2e4f"),
+    *(("WEBHOOK_SECRET_HEADER", "X-Hub-Signature-256"), ("CACHE_KEY", "MyApp-v2-production")),
+    *(("AUTH_HEADER", "X-Auth0-Request-Token"), ("MODEL", "Meta-Llama3-8B-Instruct-Turbo")),
+    *(("NGINX", "fastcgi_pass=php:9000"), ("SECRET_KEY_BASE", "precompile_placeholder")),
 ]
 
 
@@ -131,6 +139,57 @@ def test_an_id_in_a_file_and_an_images_digest_pass() -> None:
     files = {"/etc/a.yml": {"text": f"client_id: {LONG}\npassword:\n  enabled: true\n"}}
     patch = {"containers": [{"name": "proxy", "image": f"proxy:1@sha256:{'3f9a1c7b' * 8}"}]}
     assert not problems(with_service("api", files=files, patch=patch))
+
+
+GOOGLE = "483920174655-5qa1qrjss2nsybfgwfgitdrxvffwn0cc.apps.googleusercontent.com"
+
+
+def with_file(text: str) -> Change:
+    return with_service("admin", files={"/etc/login.yml": {"text": text}})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"providers:\n  - id: google\n    provider: google\n    client_id: {GOOGLE}\n",
+        f"name: apps\nclient_id: {GOOGLE}\n",
+        f"user: a\nclient_id: {LONG}\n",
+        f"id: api\nclient_id: {UUID}\nscopes:\n  - api://{UUID}/read\n",
+    ],
+)
+def test_an_id_passes_although_it_contains_another(text: str) -> None:
+    assert not problems(with_file(text))
+
+
+def test_a_short_id_hides_no_secret_that_contains_it() -> None:
+    assert problems(with_file("id: 1\nkeys:\n  - a1b1c1d1e1f1a1b1c1d1e1f1\n"))
+    assert problems(with_file(f"id: {LONG[:20]}\nkeys:\n  - {LONG}\n"))
+
+
+@pytest.mark.parametrize(
+    ("fields", "name"),
+    [
+        ({"environment": {"DATABASE_URL": f"postgres://a:{KEY}@db/a"}}, "MY_APP_DATABASE_URL"),
+        ({"environment": {"smtp.password": KEY}}, "MY_APP_SMTP_PASSWORD"),
+        ({"build": {"args": {"NPM_TOKEN": KEY}}, "image": None}, "MY_APP_BUILD_ARGS_NPM_TOKEN"),
+        ({"preDeploy": {"command": ["a"], "environment": {"PASS": KEY}}}, "MY_APP_PREDEPLOY_PASS"),
+    ],
+)
+def test_the_secret_for_a_services_value_begins_with_the_services_name(
+    fields: dict[str, object], name: str
+) -> None:
+    """Under the variable's own name, every service with `secrets: all` would read it as its own."""
+    service = with_service("my-app", **{"image": FOREIGN, **fields})
+    (problem,) = problems(service)
+    assert f"--secret --path honeydue:secrets.{name} " in problem.fix
+    (problem,) = problems(service, config(f"secrets.{name}", "in use"))
+    assert f"--secret --path honeydue:secrets.{name}_2 " in problem.fix
+
+
+@pytest.mark.parametrize("change", [with_file(KEY * 2), with_service("admin", command=[LONG])])
+def test_a_fix_without_a_command_asks_for_the_services_name_too(change: Change) -> None:
+    (problem,) = problems(change)
+    assert "a name that begins with ADMIN_" in problem.fix
 
 
 @pytest.mark.parametrize("name", ["MAIL_TOKEN", "SECRET_KEY"])
@@ -246,6 +305,39 @@ def test_a_reference_that_resolves_passes(change: Change) -> None:
 def test_a_reference_in_composes_spelling_is_refused(path: str, text: str) -> None:
     (problem,) = problems(config(f"{path}.SESSION_SECRET", text))
     assert "write $(SECRET_KEY)" in problem.fix
+
+
+@pytest.mark.parametrize("text", ["${OTHER_KEY}", "$OTHER_KEY", "${OTHER_KEY:?}", "${other_key}"])
+@pytest.mark.parametrize(
+    "path", ["environment", "secrets", "services.api.environment", "services.api.build.args"]
+)
+def test_composes_reference_to_an_unknown_name_is_refused(path: str, text: str) -> None:
+    (problem,) = problems(config(f"{path}.ENCRYPTION_KEY", text))
+    assert "as Compose does" in problem.cause
+    assert "OTHER_KEY" not in str(problem).upper(), "it may be a password after all"
+
+
+def test_an_unknown_name_is_refused_in_any_variable_until_it_is_escaped() -> None:
+    (problem,) = problems(with_service("admin", environment={"SITE": "${PUBLIC_URL:-/}"}))
+    assert "begin the value with $$" in problem.fix
+    assert not problems(with_service("admin", environment={"SITE": "$${PUBLIC_URL:-/}"}))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        config("secrets.SMTP_PASSWORD", "$ecret1"),
+        config("secrets.SMTP_PASSWORD", "$UMMER2027"),
+        env("PRICE", "$5"),
+        env("GREETING", "${name}"),
+        env("SUBJECT", "${TITLE} is due"),
+        with_service("admin", environment={"LOG_FORMAT": "${MESSAGE}", "DIVIDER": "$end"}),
+        with_service("admin", command=["envsubst", "${UPSTREAM}"]),
+        with_file("${UPSTREAM}"),
+    ],
+)
+def test_a_password_a_template_or_a_command_may_resemble_composes_reference(change: Change) -> None:
+    assert not problems(change)
 
 
 @pytest.mark.parametrize("field", ["command", "entrypoint", "preDeploy"])

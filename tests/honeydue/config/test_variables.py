@@ -72,6 +72,27 @@ def test_a_migration_bypasses_the_pooler_wherever_its_host_is_set(host: Change) 
     assert parsed.egress_of(job) == [443, 587, 5433]
 
 
+@pytest.mark.parametrize(
+    ("change", "of_worker", "of_admin"),
+    [
+        (env("EMAIL_PORT", "2525"), [2525], []),
+        (both(env("EMAIL_PORT", GONE), config("secrets.EMAIL_PORT", "2525")), [2525], []),
+        (with_service("worker", environment={"EMAIL_PORT": "2587"}), [2587], []),
+        (with_service("admin", environment={"EMAIL_HOST": HOST, "EMAIL_PORT": "26"}), [587], [26]),
+        (env("EMAIL_HOST", GONE), [], []),
+        (env("EMAIL_HOST", ""), [], []),
+        (env("EMAIL_PORT", GONE), [], []),
+        (env("EMAIL_PORT", "smtp"), [], []),
+    ],
+)
+def test_only_a_service_with_the_mail_servers_host_may_reach_its_port(
+    change: Change, of_worker: list[int], of_admin: list[int]
+) -> None:
+    open_ports = ports(settings(with_service("worker", egress=[]), change))
+    assert open_ports["worker"] == sorted([443, 5432, *of_worker])
+    assert open_ports["admin"] == sorted([443, *of_admin])
+
+
 def test_the_printed_address_follows_a_secret_host_without_showing_it() -> None:
     address = settings(SECRET_HOST).database_address
     assert HOST not in address
@@ -178,9 +199,18 @@ def test_only_honeydue_needs_all_of_its_b2_variables() -> None:
     assert not problems(env("B2_ENDPOINT", GONE), config("dns.zone", "acme.io"))
 
 
-def test_a_list_of_domains_is_a_placeholder_only_if_each_is_one() -> None:
-    assert not problems(env("BLOCKED", "example.com,mailinator.com"))
-    assert problems(env("ALLOWED_HOSTS", "example.com, www.example.com"))
+@pytest.mark.parametrize("section", ["environment", "secrets", "services.admin.environment"])
+def test_a_list_of_domains_is_a_placeholder_only_if_each_is_one(section: str) -> None:
+    for text in (
+        "example.com,mailinator.com",
+        "Mailinator.com\nExample.com\n",
+        "https://example.com:8443/, https://vendor.net,",
+        "test@example.com;anna@vendor.net",
+        '["example.com", "*.vendor.net"]',
+    ):
+        assert not problems(config(f"{section}.BLOCKED", text)), text
+    for text in ("example.com, www.example.com", "example.com,", "Anna <anna@example.com>"):
+        assert problems(config(f"{section}.ALLOWED", text)), text
 
 
 def test_a_quantity_needs_no_quotes(tmp_path: Path) -> None:
@@ -215,4 +245,43 @@ def test_a_placeholder_is_refused_unless_the_release_is_a_stored_one(path: str, 
     ["todo", "todo-uploads", "mail.your-server.de", "fsn1.your-objectstorage.com", "/do/your-list"],
 )
 def test_a_real_value_may_resemble_a_placeholder(text: str) -> None:
-    assert not problems(env("SOMETHING", text))
+    assert not problems(env("SOMETHING", text), with_service("api", environment={"OTHER": text}))
+
+
+def with_file(text: str) -> Change:
+    return with_service("admin", files={"/etc/app.yml": {"text": text}})
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_service("admin", environment={"SECRETS_COOKIE": "PLEASE-CHANGE-ME-I-AM-INSECURE"}),
+        with_service("admin", environment={"VAULT_ENC_KEY": "your-encryption-key-32-chars-min"}),
+        with_service("admin", environment={"SMTP_HOST": "smtp.example.com"}),
+        with_service("admin", preDeploy={"command": ["seed"], "environment": {"SALT": "changeme"}}),
+        with_service("admin", build={"args": {"NEXT_PUBLIC_URL": "https://your-domain.com"}}),
+        with_file("secrets:\n  cookie:\n    - PLEASE-CHANGE-ME-I-AM-VERY-INSECURE\n"),
+        with_file('{"url": "https://vendor.net/#a", "salts": ["replace_me"]}'),
+    ],
+)
+def test_a_placeholder_is_refused_in_a_service_too(change: Change) -> None:
+    (problem,) = problems(change)
+    assert problem.setting.startswith("honeydue:services.admin.")
+    assert "placeholder" in problem.cause
+    assert settings(change)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_file("# CHANGE_ME if you like\nlevel: info # changeme\n  // replace-me\n"),
+        with_file('{"format": "email", "examples": ["anna@example.com"]}'),
+        with_file("<html>"),
+        with_service("admin", command=["sed", "s/REPLACE_ME/a/", "example.com.conf"]),
+        both(
+            config("dns.zone", "example.com"), with_service("api", environment={"A": "example.com"})
+        ),
+    ],
+)
+def test_a_comment_an_example_in_a_file_and_a_command_are_no_placeholders(change: Change) -> None:
+    assert not problems(change)

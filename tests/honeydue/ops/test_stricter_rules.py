@@ -6,11 +6,13 @@ import pytest
 
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
+from honeydue.ops.release import encrypted_since
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
 from tests.support.losses import lose_the_state
-from tests.support.sample import changed, config, env
+from tests.support.releases import after
+from tests.support.sample import FOREIGN, changed, config, env
 
 MISTAKE = "environment.NEXT_PUBLIC_URL"
 CAUSE = f"honeydue:{MISTAKE} reaches no build"
@@ -48,6 +50,32 @@ def test_a_rebuild_only_warns_of_a_mistake(prod: FakeProduction, has_a_state: bo
     prod.edit({f"honeydue:{MISTAKE}": "new"})
     assert prod.ops("rebuild --yes --stack prod --from-file --allow-danger") == 0
     assert CAUSE in prod.output
+
+
+OF_A_SERVICE = {
+    "services.api.environment.ENCRYPTION_KEY": "${OTHER_KEY}",
+    "services.api.environment.COOKIE": "PLEASE-CHANGE-ME",
+    "services.api.environment.DB_PASS": "summer:2027",
+    "services.api.environment.SECRET_KEY_BASE": "xokgyz-8dafpe-wivNus",
+    "services.api.environment.PDF_URL": "http://pdf:3000",
+    "services.api.files": {"/etc/app.yml": {"text": "cookies: [PLEASE-CHANGE-ME]"}},
+}
+
+
+def test_a_services_mistakes_block_no_rollback_rebuild_or_hotfix(prod: FakeProduction) -> None:
+    program = FakeProgram(prod)
+    program.up({"services.pdf": {"image": FOREIGN, "port": 3000}, **OF_A_SERVICE})
+    program.up(dict.fromkeys(OF_A_SERVICE))
+    program.edit(OF_A_SERVICE)
+    prod.refuses("deploy --settings-only --yes", f"{len(OF_A_SERVICE)} invalid or missing settings")
+    program.edit(dict.fromkeys(OF_A_SERVICE))
+
+    assert prod.ops("rollback --yes") == 0
+    assert prod.ops("rebuild --yes --stack prod --from-file") == 0
+    program.edit({"services.api.environment.OTHER": "hotfix"})
+    assert prod.ops("deploy --settings-only --yes") == 0
+    warnings = prod.stack.settings.checked(program.history.in_use).warnings
+    assert len(warnings) == len(OF_A_SERVICE)
 
 
 def test_an_unchanged_value_is_refused_once_another_change_makes_it_a_mistake() -> None:
@@ -123,6 +151,16 @@ def test_a_rollback_keeps_a_services_reference_to_a_secret(prod: FakeProduction,
     assert prod.ops("deploy --settings-only --yes") == 0
     assert program.running("services.api.secrets") == ["MQ"]
     assert (program.running(url), program.running("secrets.MQ")) == ("amqp://app:$(MQ)@mq", new)
+
+
+def test_a_rollback_keeps_a_build_argument_encrypted_after_its_value_was_replaced() -> None:
+    build, name = "services.api.build", "API_BUILD_ARGS_NPM_TOKEN"  # as our fix names it
+    plain = {f"{build}.args.NPM_TOKEN": OLD}
+    encrypted = {f"secrets.{name}": "a-new-token", f"{build}.secrets": [name]}
+    history = after(plain, encrypted).history
+    release = history.release_of(history.revisions[0]).settings
+    assert OLD in str(release)
+    assert OLD not in str(encrypted_since.with_release(history.config, release, history))
 
 
 def test_a_rollback_keeps_the_reference_that_follows_an_option(prod: FakeProduction) -> None:
