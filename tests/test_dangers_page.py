@@ -44,7 +44,7 @@ ENTRIES: Final = {
     ],
     DangerKind.SPLIT_DATABASE: ["only one of the two database hosts will change"],
     DangerKind.SHARED_DATABASE: ["this deploy may migrate the database"],
-    DangerKind.LOST_PROTECTION: ["… will lose …"],
+    DangerKind.LOST_PROTECTION: ["… will lose …", "the allow list of … will admit … again"],
     DangerKind.REMOVED_HOST: ["host … will be removed"],
     DangerKind.REMOVED_SAFEGUARD: [
         "the … will be removed",
