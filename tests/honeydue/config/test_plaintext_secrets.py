@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.config import changes
+from honeydue.config.loading.parsing import find_encryption_errors
 from honeydue.ops.setup.plaintext import plain_names
 from honeydue.release.report.summary import describe_changes
 from tests.support.sample import (
@@ -361,3 +362,9 @@ def test_alerts_and_backups_need_an_explicit_choice(path: str) -> None:
 def test_git_ignores_keys_and_env_files(file: str) -> None:
     lines = (Path(__file__).parents[3] / file).read_text().splitlines()
     assert {"*.p8", "*.env", ".env*"} <= set(lines)
+
+
+def test_a_services_encrypted_variable_must_move_under_the_services_name() -> None:
+    web = {"environment": {"DATABASE_URL": {"secure": "v1:a"}}}
+    (error,) = find_encryption_errors({"honeydue:services": {"web": web}})
+    assert "a name that begins with WEB_" in error.fix
