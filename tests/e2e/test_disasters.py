@@ -112,6 +112,10 @@ def test_kubectl_shows_redis_and_its_sidecar_as_ready(operator: Operator) -> Non
     assert set(re.findall(r"(?m)^redis-\S+ +(\S+)", pods)) == {"2/2"}
 
 
+def test_a_refresh_changes_nothing(operator: Operator) -> None:
+    operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")
+
+
 def test_no_secret_is_stored_in_plaintext_outside_the_nodes(operator: Operator) -> None:
     config = yaml.safe_load(operator.output("adminKubeconfig"))
     key = base64.b64decode(config["users"][0]["user"]["client-key-data"]).decode().splitlines()[1]
@@ -324,7 +328,7 @@ def test_production_and_its_data_are_rebuilt_from_nothing(operator: Operator, us
     assert "1001" not in operator.must(*REDIS_CLI, "GET", "session")
     assert server.query("SELECT count(*) FROM people") == "1000"
     assert_fully_serving(operator, user)
-    operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")
+    assert operator.changes() == {}
 
 
 def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_processes(
