@@ -14,6 +14,8 @@ from honeydue import program
 from honeydue.clients.pulumi.state import OWN_LIST, ROOT, State, Type
 from honeydue.errors import OpsError
 from honeydue.release.preflight.lost_state import refuse_a_lost_state
+from rehearsal.clouds.cloudflare import FakeCloudflare
+from rehearsal.clouds.cloudflare.records import normalise
 from tests.support import own_resources, sample
 from tests.support.hetzner_cloud import Running
 from tests.support.program import cluster_with, rerun, run
@@ -221,6 +223,20 @@ def test_after_a_lost_state_nothing_is_created(
     with pytest.raises(OpsError, match=r"(?s)for honeydue-2,.*pulumi login.*ops rebuild"):
         rerun(monkeypatch, preview=preview, outputs=lambda new: applied.append(new) or {})
     assert applied == []
+
+
+def test_the_live_records_are_not_called_left_over_before_that_refusal(
+    hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    create_an_address(hetzner, "honeydue-2-ipv4")
+    record = run().all(Type.DNS_RECORD)[0].inputs
+    with cloudflare.app.store.transaction() as state:
+        state["records"]["1"] = {"id": "1", **normalise(record, "myhoneydue.com")}
+    warnings: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", warnings.append)
+    with pytest.raises(OpsError, match="ops rebuild"):
+        rerun(monkeypatch)
+    assert warnings == []
 
 
 ADDRESS: Final = entry(Type.PRIMARY_IP, "honeydue-1-ipv4")
