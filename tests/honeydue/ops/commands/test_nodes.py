@@ -152,6 +152,19 @@ def test_a_node_gets_traffic_only_once_traefik_is_ready_after_boot(
     assert [event for event, _ in prod.events[-3:]] == ["Traefik is ready", "uncordon", "enter DNS"]
 
 
+def test_a_ready_traefik_gets_time_to_load_its_routes_before_its_node_gets_traffic(
+    prod: FakeProduction,
+) -> None:
+    """Until it has also loaded the middlewares, Traefik responds with 404."""
+    events_meanwhile: list[tuple[str, str]] = []
+    prod.cluster.later[prod.cluster.clock + 5] = lambda: events_meanwhile.extend(prod.events)
+
+    assert prod.ops("nodes restart honeydue-1 --yes") == 0
+
+    assert ("reboot", "honeydue-1") in events_meanwhile
+    assert ("enter DNS", "honeydue-1") not in events_meanwhile
+
+
 def test_a_resumed_restart_does_not_terminate_a_serving_traefik(prod: FakeProduction) -> None:
     command = "nodes restart honeydue-1 --yes"
     interrupt(prod, command, lambda: ("enter DNS", "honeydue-1") in prod.events)
