@@ -34,6 +34,9 @@ def test_status_reports_a_bucket_that_a_repair_has_applied_without_trying_it(
 
     assert fixes() == ["ops database backup"]
 
+    program.edit({"database.backups.bucket": BACKUPS["bucket"]})
+    assert "ops deploy --settings-only" in fixes(), "the nightly job still has the mistyped bucket"
+
 
 def test_no_error_advises_generating_the_password(prod: FakeProduction) -> None:
     Jobs(prod)

@@ -63,6 +63,20 @@ def test_the_correction_of_a_wrong_password_is_no_danger() -> None:
     assert corrected.backs_up
 
 
+@pytest.mark.parametrize("edits", [MISTYPED, WRONG_PASSWORD])
+def test_a_deploy_that_skips_its_backup_has_not_tried_them(edits: dict[str, Any]) -> None:
+    before, file = after({}), edited(FIRST, edits)
+    skipped = before.run(before.plan(file, skipped=[NO_BACKUP]))
+    assert skipped.plan(file).backs_up
+    assert not skipped.plan(FIRST).dangers
+
+
+def test_an_untried_key_does_not_excuse_another_password() -> None:
+    key = {"database.backups.accessKey": "another-access-key"}
+    plan = after_a_failed_backup(key).plan(edited(FIRST, key | WRONG_PASSWORD))
+    assert DangerKind.BACKUP_PASSWORD in [danger.kind for danger in plan.dangers]
+
+
 def test_a_rollback_does_not_take_the_trial_for_a_sign_of_a_migration() -> None:
     plan = after({}, MISTYPED | {"environment.COLOR": "red"}).plan_rollback()
     assert plan.history.revisions[-1].backup
@@ -74,10 +88,10 @@ def test_a_rollback_does_not_take_the_trial_for_a_sign_of_a_migration() -> None:
     [
         ({"release": "bbbbbbb"}, 1, "check the bucket", NO_BACKUP),
         ({"release": "bbbbbbb"}, 12, "the password with which the backups were made", ""),
-        (MISTYPED, 1, "check the bucket", ""),
+        (MISTYPED, 1, "check the bucket", NO_BACKUP),
     ],
 )
-def test_no_advice_skips_a_backup_whose_settings_are_wrong(
+def test_only_a_wrong_password_gets_no_advice_to_skip_the_backup(
     production: Production,  # noqa: F811
     edits: dict[str, Any],
     code: int,
