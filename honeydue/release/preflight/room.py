@@ -134,10 +134,12 @@ def _find_shortages(
 
 
 def _group_wanted_pods(diff: Diff, resource: str) -> dict[str, PodGroup]:
-    return _group_pods(diff, diff.settings.services, diff.release.redis, resource)
+    groups = _group_pods(diff, diff.settings.services, diff.release.redis, resource)
+    return {name: group for name, group in groups.items() if group.replicas}
 
 
 def _group_deployed_pods(diff: Diff, resource: str) -> dict[str, PodGroup]:
+    """Return the stopped services too, so that starting one counts only as more replicas."""
     redis = filled(diff.history.deployed_release).redis
     return _group_pods(diff, diff.deployed_services, redis, resource)
 
@@ -148,7 +150,7 @@ def _group_pods(
     """Return the pods that run all the time, by workload. Jobs need their room only briefly."""
     groups = {}
     for name, service in services.items():
-        if service.replicas and not service.schedule:
+        if not service.schedule:
             request = _request_of(pod_spec(service, "", PodConfiguration()), resource)
             groups[name] = PodGroup(name, service.replicas, request, not service.singleton)
     if redis:

@@ -82,3 +82,10 @@ def test_its_first_start_takes_a_backup(stop: dict[str, Any]) -> None:
     assert not backs_up([stop], {}), "the same code starts again"
     assert not backs_up([stop, stop | new], stop | new | {"environment.A": "b"}), "it stays stopped"
     assert not backs_up([stop, stop | new, new], new | {"environment.A": "b"}), "it has started"
+
+
+def test_the_first_start_of_one_service_does_not_rule_out_the_code_of_the_others() -> None:
+    importer = {"services.importer": {"build": {"target": "api"}, "replicas": 0}}
+    started = importer | {"services.importer.replicas": 1, "release": "ccccccc"}
+    production = after({}, importer, importer | {"release": "bbbbbbb"}, started)
+    assert production.plan_rollback(code_only=True).release.commit == "bbbbbbb"

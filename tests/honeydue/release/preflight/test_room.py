@@ -164,6 +164,17 @@ def test_a_service_that_was_too_large_before_blocks_no_raise_of_another(
     assert "api needs 3 x 2560Mi, and one more pod during a rollout" in warnings[0]
 
 
+def test_a_stopped_site_may_start_as_it_was(
+    cluster: FakeApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    too_large = with_service("api", memory="2560Mi")
+    history = read_history(map(vars, run(too_large, config("stopped", True))))
+    warnings = []
+    monkeypatch.setattr("pulumi.log.warn", warnings.append)
+    room.require_room(cluster, Diff(history, sample.settings(too_large), history.digests))
+    assert "one more pod during a rollout" in warnings[0]
+
+
 def test_only_other_pods_that_keep_running_take_room(cluster: FakeApi) -> None:
     larger = with_service("api", memory="2Gi")
     add_pod(cluster, "removed", "honeydue-1", "4Gi", labels=labels("removed"))
