@@ -5,7 +5,8 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from honeydue import suggest
-from honeydue.clients.kubernetes.objects import name_of
+from honeydue.clients.kubernetes.nodes import Node
+from honeydue.clients.kubernetes.objects import in_app_namespace, is_true, name_of, node_of
 from honeydue.clients.pulumi.state import Type
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError
@@ -83,11 +84,21 @@ def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
     in_maintenance = readings.maintenance.steps if readings.maintenance else ()
     for node in readings.nodes:
         if node.name in readings.survey.drained:
-            yield warn_of_drained_node(node.name)
+            yield _report_drained_node(readings, node)
         elif node.cordoned and not node.problem and node.name not in in_maintenance:
             fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
             cause = "no new pods will be scheduled on it"
             yield warning_about(node.name, "cordoned", cause, fix)
+
+
+def _report_drained_node(readings: Readings, node: Node) -> Finding:
+    """Warn of a drained node, or of an interrupted drain, after which its server must stay on."""
+    pods = filter(in_app_namespace, readings.objects.pods)
+    has_pods = any(node_of(pod) == node.name and is_true(pod, "Ready") for pod in pods)
+    if not (node.ready and has_pods):
+        return warn_of_drained_node(node.name)
+    cause = "it is cordoned and out of DNS, but still runs pods, so do not power it off yet"
+    return warning_about(node.name, "partly drained", cause, suggest.ops("nodes drain", node.name))
 
 
 def check_warnings_and_expiries(readings: Readings) -> list[Finding]:

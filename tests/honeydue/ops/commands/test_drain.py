@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from honeydue.clients.kubernetes.client import NAME
 from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
+from honeydue.ops.cluster.production_state import read_production
 from tests.support.fake_cluster import pod
 from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
 
@@ -161,3 +163,52 @@ def test_a_node_stays_drained_if_hetzner_cannot_power_it_on_yet(prod: FakeProduc
     assert prod.ops("nodes restart honeydue-2 --yes") != 0
 
     assert prod.findings() == before
+
+
+def test_a_drained_node_can_return_while_another_server_is_lost(prod: FakeProduction) -> None:
+    drain(prod)
+    prod.lose("honeydue-3")
+    assert prod.ops("nodes restart honeydue-2 --yes") == 0
+    assert ("honeydue-2" in prod.in_dns(), cordoned(prod)) == (True, [])
+
+
+def test_a_rebuild_leaves_a_drained_server_off(prod: FakeProduction) -> None:
+    """Hetzner may refuse to start it while it works on the host."""
+    prod.keep_managers("honeydue-1")
+    drain(prod, off=True)
+    prod.lose("honeydue-3")
+    prod.clouds.hetzner.refuse("forbidden", "POST *poweron")
+    prod.ops("rebuild --yes")
+    assert prod.pulumi.updates
+    assert "power on" not in prod.output
+
+
+def test_a_drained_node_that_is_off_excuses_no_timeout_of_a_release(prod: FakeProduction) -> None:
+    def excuses() -> tuple[bool, bool]:
+        return read_production(prod.stack).has_dead_nodes, prod.cluster.has_dead_nodes()
+
+    drain(prod, off=True)
+    assert excuses() == (False, False)
+    prod.keep_managers("honeydue-1")
+    prod.crash("honeydue-3")
+    assert excuses() == (True, True)
+
+
+def test_status_advises_finishing_an_interrupted_drain(prod: FakeProduction) -> None:
+    drain(prod)
+    prod.cluster.pods = [pod("worker-1", "honeydue-2", **{NAME: "worker"})]
+    (found,) = (finding for finding in prod.findings() if finding["about"] == "honeydue-2")
+    assert found["fix"] == "ops nodes drain honeydue-2"
+    assert prod.ops("nodes drain honeydue-2 --yes") == 0
+    assert not prod.cluster.pods
+
+
+def test_a_drain_that_leaves_a_service_without_room_is_no_success(prod: FakeProduction) -> None:
+    waiting = pod("api-1", "", **{NAME: "api"})
+    unschedulable = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+    unschedulable["message"] = "0/3 nodes are available: 2 Insufficient memory."
+    waiting["status"] = {"phase": "Pending", "conditions": [unschedulable]}
+    prod.cluster.pods = [waiting]
+    assert prod.ops("nodes drain honeydue-2 --yes") == 4
+    assert "no room for a pod of api" in prod.output
+    assert "ops nodes restart honeydue-2" in prod.output
