@@ -150,9 +150,9 @@ def test_logs_and_status_show_the_requests(operator: Operator, user: User) -> No
         assert browser.get(f"/step-6{query}", headers=hostile).status_code == 200
     result = operator.run(*OPS, "logs", "traefik", "--since=5m", "--grep=STEP-")
     assert result.code == 0, result.text
-    lines = result.out.splitlines()
-    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(7)]
-    assert len({line.split()[3] for line in lines}) > 1, "from several pods"
+    requests = re.findall(r"(?m) (api-\S+) +200 +\d+ ms GET (\S+) \S+$", result.out)
+    assert [path for _, path in requests] == [f"/step-{n}" for n in range(7)], result.out
+    assert len({pod for pod, _ in requests}) > 1, "served by several pods"
     counted = re.search(r"(?m)^api +([\d,]+)( +\d+){5} ms$", operator.run(*OPS, "status").out)
     assert counted
     assert int(counted[1].replace(",", "")) >= 6
