@@ -95,7 +95,7 @@ def _check_compose_syntax(text: GivenText, known: Collection[str]) -> Iterator[E
         if text.service and text.is_expanded:
             steps = [
                 "write the value itself. For a secret, list it in `secrets`, and write $(NAME)",
-                "If the application expands the reference itself, begin the value with $$",
+                "If the application expands the reference itself, double its $, as in $${NAME}",
             ]
         yield Error(text.place, cause, NEXT_LINE.join(steps))
 
