@@ -320,7 +320,7 @@ def test_composes_reference_to_an_unknown_name_is_refused(path: str, text: str) 
 
 def test_an_unknown_name_is_refused_in_any_variable_until_it_is_escaped() -> None:
     (problem,) = problems(with_service("admin", environment={"SITE": "${PUBLIC_URL:-/}"}))
-    assert "begin the value with $$" in problem.fix
+    assert "as in $${NAME}" in problem.fix
     assert not problems(with_service("admin", environment={"SITE": "$${PUBLIC_URL:-/}"}))
 
 
