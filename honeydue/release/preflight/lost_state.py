@@ -5,7 +5,8 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.state import State, Type
 from honeydue.config.models.settings import Settings
-from honeydue.errors import NEXT_LINE, OpsError
+from honeydue.errors import OpsError
+from honeydue.release.planning.advice import Advice, Step
 
 
 def refuse_a_lost_state(previous: State, settings: Settings) -> None:
@@ -25,10 +26,13 @@ def refuse_a_lost_state(previous: State, settings: Settings) -> None:
         if name not in known and settings.labels.items() <= filled(address.labels).items()
     }
     if nodes := [node.name for node in settings.cluster.nodes if node.name in owners]:
+        steps = [
+            Step("if the backend is the wrong one", "pulumi login"),
+            Step("if the state is lost, read docs/recovery.md, then", suggest.ops("rebuild")),
+        ]
         raise OpsError(
             f"nothing was changed: Hetzner already has this stack's addresses for "
             f"{', '.join(nodes)}, but Pulumi's state has neither them nor the cluster's keys. "
             "Either you are logged in to the wrong backend, or the state was lost",
-            f"if the backend is the wrong one: pulumi login{NEXT_LINE}"
-            f"if the state is lost, read docs/recovery.md, then: {suggest.ops('rebuild')}",
+            Advice(steps).render(),
         )

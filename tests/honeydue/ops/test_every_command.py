@@ -230,7 +230,7 @@ EXAMPLES: Final = {
     "database backup": Example(
         "", runs_the_job("backup", PURPOSE="manual", DATABASE="db.vendor.net:5432/app")
     ),
-    "database verify": Example("", runs_the_job("verify")),
+    "database verify": Example("", runs_the_job("verify", ATTENDED="yes")),
     "database restore": Example(
         "latest copy",
         runs_the_job("restore", SNAPSHOT="new", INTO="copy", SERVER="", FORCE=""),

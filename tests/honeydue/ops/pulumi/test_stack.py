@@ -306,6 +306,6 @@ config:
 @pytest.mark.parametrize("text", ["a\nb", "a\nb\n", "a\nb\n\n"])
 def test_text_is_written_byte_for_byte(text: str, after: str, tmp_path: Path) -> None:
     settings = Stack("prod", tmp_path).settings
-    settings.file.write_text(f"config:\n  a:b:\n    new: x{after}    old: |+\n      y\n\n")
-    settings.set("a:b.new", text)
-    assert settings.written() == {"a:b": {"new": text, "old": "y\n\n"}}
+    settings.file.write_text(f"config:\n  honeydue:b:\n    new: x{after}    old: |+\n      y\n\n")
+    settings.set("honeydue:b.new", text)
+    assert settings.written() == {"honeydue:b": {"new": text, "old": "y\n\n"}}

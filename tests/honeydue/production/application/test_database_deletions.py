@@ -84,7 +84,8 @@ def test_only_the_nightly_backup_prunes(tmp_path: Path) -> None:
 def test_a_database_without_tables_stores_nothing_and_blocks_no_deploy(tmp_path: Path) -> None:
     assert step(tmp_path, "dump", TABLES="0", PURPOSE="before revision 1")[0]
     succeeded, calls = step(tmp_path, "store")
-    assert (succeeded, {call.split()[0] for call in calls}) == (True, {"psql"})
+    of_restic = {call.split()[1] for call in calls if call.startswith("restic")}
+    assert (succeeded, of_restic) == (True, {"cat", "unlock"}), "it only tries the bucket"
 
 
 def test_the_nightly_backup_of_a_database_without_tables_fails(tmp_path: Path) -> None:

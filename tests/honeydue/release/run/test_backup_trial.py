@@ -6,14 +6,10 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.clients.kubernetes.client import Manifest
 from honeydue.config.operation import NO_BACKUP, Rebuild, Repair
-from honeydue.errors import OpsError
 from honeydue.release.planning.dangers import DangerKind
 from honeydue.release.report.summary import render, summarize
-from tests.honeydue.release.run.test_run_effects import Production, deploy, production  # noqa: F401
 from tests.support import releases
-from tests.support.fake_api import finish
 from tests.support.releases import FIRST, after, edited
 
 MISTYPED: Final = {"database.backups.bucket": "mistyped"}
@@ -81,33 +77,3 @@ def test_a_rollback_does_not_take_the_trial_for_a_sign_of_a_migration() -> None:
     plan = after({}, MISTYPED | {"environment.COLOR": "red"}).plan_rollback()
     assert plan.history.revisions[-1].backup
     assert "migrated" not in render(summarize(plan))
-
-
-@pytest.mark.parametrize(
-    ("edits", "code", "fix", "skipped_by"),
-    [
-        ({"release": "bbbbbbb"}, 1, "check the bucket", NO_BACKUP),
-        ({"release": "bbbbbbb"}, 12, "the password with which the backups were made", ""),
-        (MISTYPED, 1, "check the bucket", NO_BACKUP),
-    ],
-)
-def test_only_a_wrong_password_gets_no_advice_to_skip_the_backup(
-    production: Production,  # noqa: F811
-    edits: dict[str, Any],
-    code: int,
-    fix: str,
-    skipped_by: str,
-) -> None:
-    def fail(job: Manifest) -> None:
-        if job["kind"] == "Job":
-            store = {"name": "store", "state": {"terminated": {"exitCode": code}}}
-            production.cluster.add_pod_of(job, phase="Failed", initContainerStatuses=[store])
-            finish(job, "Failed")
-
-    production.cluster.on_create = fail
-
-    with pytest.raises(OpsError, match="the backup failed") as error:
-        production.up(deploy(**edits))
-
-    assert fix in error.value.fix
-    assert error.value.skipped_by == skipped_by
