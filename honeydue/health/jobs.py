@@ -50,7 +50,7 @@ def _report_failure(name: str, run: Json, fix: str) -> Finding:
 
 def _is_restore_test(cron_job: Json) -> bool:
     """Return True for a database's weekly test. No service may have the name `database`."""
-    name = cron_job["metadata"]["name"]
+    name: str = cron_job["metadata"]["name"]
     return name.startswith("database-verify") and service_of(cron_job) != name
 
 

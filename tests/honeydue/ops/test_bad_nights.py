@@ -33,6 +33,7 @@ import pytest
 
 from tests.support.fake_night import SERVICES, WORKS, Night
 from tests.support.fake_production import FakeProduction
+from tests.support.fake_pulumi import secure
 from tests.support.texts import rows
 
 BROKEN, PARTLY, FULLY = range(3)
@@ -41,6 +42,7 @@ _ADVISED: Final = re.compile(
 )
 _CHOICE: Final = "choose one of these"
 _VARIABLE: Final = "honeydue:environment.FEATURE"
+_HEADERS: Final = [{"headers": {"frameDeny": True}}]
 _CONSENT: Final = "HONEYDUE_ALLOW_DANGER=1"
 _MANUAL_CHANGE: Final = re.compile(
     r"manual change to |its manual change|changed manually|missing from the cluster"
@@ -500,6 +502,19 @@ def test_a_failed_deploy_of_a_variable_is_rolled_back_without_consent(
         assert operator.run(f"deploy {operator.night.commit(api='crashes')}") == 3
         assert "DANGER" not in operator.memory.text
         assert not operator.unhealthy()
+
+
+def test_a_new_secret_of_a_failed_deploy_is_shipped_with_the_fix_without_consent(
+    operator: Operator,
+) -> None:
+    night = operator.night
+    night.prod.edit({"honeydue:services.api.secrets": "all"})
+    night.prod.edit({"honeydue:services.api.middlewares": _HEADERS})  # So api keeps its new pods.
+    night.prod.edit({"honeydue:secrets.STRIPE_KEY": secure("a-new-secret-of-today")})
+    assert operator.run(f"deploy {night.commit(worker='crashes')}") == 3
+    assert "api was not put back" in operator.memory.text
+    assert operator.run(f"deploy {night.commit()} --dry-run") == 0
+    assert "DANGER" not in operator.memory.text
 
 
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
