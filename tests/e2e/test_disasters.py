@@ -186,6 +186,14 @@ def test_replacing_the_node_of_redis_and_of_k3s_lease_loses_no_request_and_no_ke
     assert operator.ready_nodes() == etcd_members(operator) == NODES
 
 
+def pod_specs(operator: Operator) -> dict[str, object]:
+    """Leave out the pods' metadata, in which the restart that spreads them adds an annotation.
+
+    Pulumi's next update of that Deployment removes the annotation again.
+    """
+    return {name: template["spec"] for name, template in templates(operator).items()}
+
+
 def etcd_members(operator: Operator) -> list[str]:
     """Return the node of each member, as etcd itself lists them."""
     server = operator.servers()["honeydue-1"]
@@ -201,7 +209,7 @@ def etcd_members(operator: Operator) -> list[str]:
 def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_down(
     operator: Operator, user: User
 ) -> None:
-    pods = templates(operator)
+    pods = pod_specs(operator)
     operator.behave("api", "answers-500")
     change(operator, {"api": {"smokeTest": []}})  # It would reject this release.
     change(operator, {"worker": {"environment": {"RELEASE": "bad"}}})
@@ -220,7 +228,7 @@ def test_a_bad_release_is_rolled_back_while_the_workers_node_and_hetzner_are_dow
         output_of(operator, *OPS, "rebuild", "--yes", code=4)
         output_of(operator, *OPS, "rollback", "--yes")
     assert set(operator.nodes_in_dns()) == set(NODES) - {node}
-    assert (templates(operator), available(operator, "worker")) == (pods, 1)
+    assert (pod_specs(operator), available(operator, "worker")) == (pods, 1)
     user.soon(lambda: user.statuses(8, path="/api/tasks/") == {200})
 
 
@@ -228,7 +236,7 @@ def test_the_lost_server_is_replaced_and_gets_the_deployed_release(
     operator: Operator, user: User
 ) -> None:
     """The stack file has a bad commit that never ran, and the registry has lost an image."""
-    survivors, addresses, pods = operator.servers(), operator.output("nodes"), templates(operator)
+    survivors, addresses, pods = operator.servers(), operator.output("nodes"), pod_specs(operator)
     commit = operator.settings()["honeydue:release"]
     repository = images.fake_registry(Home(operator.home)) / "honeydue-api"
     set_commit(operator, "api", "crashes")
@@ -238,8 +246,7 @@ def test_the_lost_server_is_replaced_and_gets_the_deployed_release(
     assert survivors.items() < operator.servers().items()
     assert operator.output("nodes") == addresses
     assert (repository / commit).exists()
-    for name, template in templates(operator).items():  # A restart changes only their metadata.
-        assert template["spec"] == pods[name]["spec"]
+    assert pod_specs(operator) == pods
     api = [pod for name, pod in objects(operator, "pods").items() if name.startswith("api-")]
     running = [pod for pod in api if pod["status"]["phase"] == "Running"]
     assert {pod["spec"]["nodeName"] for pod in running} == set(NODES)
