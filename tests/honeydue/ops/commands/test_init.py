@@ -141,7 +141,7 @@ def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
     assert written[1].stat().st_mode & 0o777 == 0o600
     assert not passphrase.is_weak()
     output = capsys.readouterr().out
-    assert "days ago" in output, "the age of the K3s that the program carries"
+    assert "days old" in output, "the age of the K3s that the program carries"
     for secret in (HCLOUD, CLOUDFLARE, *TOKENS, before[1].strip()):
         assert secret not in output
 
