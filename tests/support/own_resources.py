@@ -18,5 +18,6 @@ MAIN, _IMPORT = _blocks("python")
 
 
 def main_that_imports(record_id: str) -> str:
-    """Return the page's `__main__.py`, with its line that imports the MX record."""
-    return MAIN.replace("opts=production.options,", _IMPORT.replace("RECORD_ID", record_id), 1)
+    """Return the page's `__main__.py`, with its expression that imports the MX record."""
+    options = _IMPORT.strip().replace("RECORD_ID", record_id)
+    return MAIN.replace("opts=production.options,", f"opts={options},", 1)
