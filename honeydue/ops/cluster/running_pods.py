@@ -15,10 +15,9 @@ from lightkube.resources.batch_v1 import CronJob
 from honeydue import suggest
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION, Manifest, name_in
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.kubernetes.objects import annotation, replicas_of
+from honeydue.clients.kubernetes.objects import replicas_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import PRE_DEPLOY
-from honeydue.diagnostics.diagnosis import is_in_canary
 from honeydue.errors import OpsError
 from honeydue.production.application.annotations import CHANGED_BY
 from honeydue.release.drift.detection import WORKLOADS
@@ -28,6 +27,7 @@ from honeydue.release.history.revision import Revision
 from honeydue.release.planning.targets import should_run
 from honeydue.release.report.next_steps import find_recovery_command
 from honeydue.release.workloads import rollout
+from honeydue.release.workloads.pod_sets import list_pod_sets
 
 
 class Template(NamedTuple):
@@ -122,15 +122,11 @@ def _list_serving_templates(
     """Return the template of each ReplicaSet that has a ready pod, other than a canary's."""
     if not live:
         return []
-    ready = [
-        replica_set
-        for replica_set in rollout.select_serving_sets(live, replica_sets)
-        if isinstance(replica_set, ReplicaSet) and replicas_of(replica_set)
+    return [
+        Template.of(pods.replica_set.to_dict())
+        for pods in list_pod_sets(live, replica_sets)
+        if pods.ready and replicas_of(pods.replica_set) and not pods.is_canary
     ]
-    if is_in_canary(live):
-        on_trial = annotation(live, CHANGED_BY)
-        ready = [item for item in ready if annotation(item, CHANGED_BY) != on_trial]
-    return [Template.of(replica_set.to_dict()) for replica_set in ready]
 
 
 def _choose_among_serving(history: History, service: str, serving: Sequence[Template]) -> Choice:
