@@ -14,7 +14,6 @@ from honeydue.ops.pulumi.backend import UpdateSummary
 from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.ops.vendors import images
 from honeydue.release.history.origin import Origin
-from honeydue.release.history.revision import Revision
 from honeydue.release.planning.dangers import find_missed_changes
 from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
@@ -32,8 +31,7 @@ def check_taints(readings: Readings) -> Iterator[Line]:
 def check(readings: Readings) -> Iterator[Line]:
     """Report the deployed release and any running command.
 
-    If nothing is running or unfinished, also report a failed Pulumi update, an unapplied refresh,
-    and a release that an older version has applied.
+    If nothing is running or unfinished, also report a failed Pulumi update or an unapplied refresh.
     """
     history = readings.history
     if deployed := history.deployed:
@@ -49,23 +47,6 @@ def check(readings: Readings) -> Iterator[Line]:
             yield Finding(about, "unfinished", cause, WAIT_FOR_THE_LOCK, unknown=True)
     elif not history.unfinished:  # Otherwise `next_steps` reports the unfinished revision.
         yield from _check_last_update(readings)
-        if history.deployed and history.was_left_by_an_older_version:
-            yield _warn_of_an_older_version(history.deployed)
-
-
-def _warn_of_an_older_version(deployed: Revision) -> Finding:
-    """Return the warning that an older version of the program has applied this revision.
-
-    Its fix is a repair, which keeps the release that runs, so it cannot undo the other clone's
-    rollback.
-    """
-    cause = (
-        f"an older version of this program has applied {deployed}, for {deployed.user}. "
-        "Newer safeguards may be off, such as the one that keeps Cloudflare from caching "
-        "private responses. Update every clone"
-    )
-    fix = f"to apply the same release with this version: {suggest.ops('repair')}"
-    return warning_about("the release", "older version", cause, fix, kind=Kind.STATE)
 
 
 def _check_last_update(readings: Readings) -> Iterator[Finding]:
