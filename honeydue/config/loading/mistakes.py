@@ -29,7 +29,7 @@ from honeydue.config.loading.messages import suggest_remove_command
 from honeydue.config.models import services, validators
 from honeydue.config.models.alerts import SAFEGUARDS, warn_if_unconfigured
 from honeydue.config.models.base import UNKNOWN, Error, Place
-from honeydue.config.models.move import RETIRED_KEYS, Move
+from honeydue.config.models.move import Move
 from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import list_texts, strip_comments
@@ -100,7 +100,7 @@ def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
 def _check_unknown_move_fields(given: Config) -> Iterator[Error]:
     """Yield an error for each unknown key of `honeydue:move`, which its model ignores."""
     if isinstance(move := given.get("move"), dict):
-        for name in move.keys() - {*Move.model_fields, *RETIRED_KEYS}:
+        for name in move.keys() - Move.model_fields.keys():
             yield Error(("move", name), UNKNOWN)
 
 
