@@ -40,7 +40,7 @@ def spread_pods(stack: Stack) -> None:
     of the failed release, so this then only prints the command.
     """
     try:
-        history = stack.history_with_any_switch()
+        history = stack.history()
         public = [name for name, service in stack.services_of(history).items() if service.hosts]
         crowded = _find_crowded_services(stack, public)
     except OpsError as error:

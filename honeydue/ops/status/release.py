@@ -7,13 +7,14 @@ from honeydue import suggest
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import classify_secrecy, encrypted_settings
-from honeydue.errors import OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.local.durations import format_time_ago
 from honeydue.ops.pulumi.backend import UpdateSummary
 from honeydue.ops.status.readings import Line, Readings, unreachable
 from honeydue.ops.vendors import images
 from honeydue.release.history.origin import Origin
+from honeydue.release.history.upgrade import refuse_an_old_switch
 from honeydue.release.planning.dangers import find_missed_changes
 from honeydue.release.preflight.replacement import refuse_a_taint
 from honeydue.release.report.next_steps import WAIT_FOR_THE_LOCK
@@ -26,6 +27,16 @@ def check_taints(readings: Readings) -> Iterator[Line]:
         refuse_a_taint(readings.state.resources)
     except OpsError as error:
         yield warning_about("Pulumi's state", "tainted", error.what, error.fix, kind=Kind.STATE)
+
+
+def check_old_switch(readings: Readings) -> Iterator[Line]:
+    """Report a database switch that only an earlier version can finish."""
+    try:
+        refuse_an_old_switch(readings.history, readings.api)
+    except UnreachableError:
+        raise
+    except OpsError as error:
+        yield Finding("the database", "switch unfinished", error.what, error.fix, kind=Kind.STATE)
 
 
 def check(readings: Readings) -> Iterator[Line]:

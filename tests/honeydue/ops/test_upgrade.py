@@ -21,7 +21,7 @@ from tests.support.advice import render_tracks
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import resource, secret, secure
-from tests.support.fake_switch import GOOD, SWITCH, Damaged, FakeServer
+from tests.support.fake_switch import SWITCH, Damaged
 from tests.support.histories import with_last
 
 OLD: Final = json.loads((REPOSITORY / "tests/support/upgraded_history.json").read_text())
@@ -130,34 +130,30 @@ def switching(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Damaged:
 
 @pytest.mark.parametrize(
     "command",
-    ["deploy --settings-only --yes --allow-danger", "rollback --yes", "repair --yes", "status"],
+    [
+        "deploy --settings-only --yes --allow-danger",
+        "rollback --yes",
+        "repair --yes",
+        "rebuild --new-keys --allow-danger --yes --stack prod",
+        "run api -- migrate",
+        "restart api",
+        "status",
+        SWITCH,
+    ],
 )
-def test_a_switch_of_4_1_keeps_the_damaging_code_stopped(
+def test_a_switch_of_4_1_is_refused_with_the_version_that_can_finish_it(
     prod: FakeProduction, switching: Damaged, command: str
 ) -> None:
-    prod.refuses(command, f"ops database switch restored --to {GOOD}")
+    prod.refuses(command, "finish it with version 5.1.0 (commit 2c7cdfb4)")
     assert "deploy" not in switching.events
+    assert MARKER in prod.cluster.others
 
 
-@pytest.mark.parametrize(
-    "commands",
-    [
-        [SWITCH],
-        ["database switch --force-end --allow-danger --yes", "deploy aaaaaaa --allow-danger --yes"],
-    ],
-    ids=["resumed", "forced"],
-)
-def test_a_switch_of_4_1_can_be_finished(
-    prod: FakeProduction, switching: Damaged, commands: list[str]
-) -> None:
-    assert [prod.ops(command) for command in commands] == [0] * len(commands)
-    assert (switching.server.contents["app"], switching.program.running()) == (
-        "restored",
-        "aaaaaaa",
-    )
-    assert switching.events.count("rename") == 1
-    assert switching.program.history.revisions[-1].ends_a_switch
-    assert MARKER not in prod.cluster.others
+@pytest.mark.usefixtures("switching")
+def test_a_dead_node_leaves_dns_despite_a_switch_of_4_1(prod: FakeProduction) -> None:
+    prod.lose("honeydue-2")
+    assert prod.ops("rebuild --yes") == 4
+    assert "honeydue-2" not in prod.in_dns()
 
 
 def test_a_switch_of_4_1_is_over_if_4_2_has_started_the_services_since(
@@ -165,35 +161,3 @@ def test_a_switch_of_4_1_is_over_if_4_2_has_started_the_services_since(
 ) -> None:
     prod.set_history(with_last(switching.program.history, time="2027-02-01T00:00:00+00:00"))
     assert prod.ops("rollback --dry-run") == 0
-
-
-@pytest.mark.usefixtures("switching")
-def test_a_switch_of_4_1_outlives_the_cluster_that_a_rebuild_erases(prod: FakeProduction) -> None:
-    assert prod.ops("rebuild --new-keys --allow-danger --yes --stack prod") == 5
-    assert prod.stack.history().switch
-
-
-def test_a_damaged_switch_of_4_1_is_refused(prod: FakeProduction) -> None:
-    prod.add_config_map("database-switch", {"switch": "{"})
-    prod.refuses("repair --yes", "delete configmap database-switch")
-
-
-def test_a_switch_of_4_1_that_has_not_renamed_the_database_can_be_given_up(
-    prod: FakeProduction, switching: Damaged
-) -> None:
-    switching.server.contents = FakeServer().contents
-    assert prod.ops("database switch --abort --yes") == 0
-    assert (switching.server.contents["app"], switching.program.running()) == ("damaged", "bbbbbbb")
-    assert MARKER not in prod.cluster.others
-
-
-@pytest.mark.usefixtures("switching")
-@pytest.mark.parametrize("command", ["run api -- migrate", "restart api"])
-def test_a_switch_of_4_1_also_keeps_single_pods_from_starting(prod, command):
-    prod.refuses(command, f"ops database switch restored --to {GOOD}")
-
-
-def test_the_list_of_releases_mentions_a_switch_of_4_1(prod, switching):
-    prod.set_history(with_last(switching.program.history, package=""))
-    assert prod.ops("releases") == 0
-    assert "A database switch is unfinished" in prod.output

@@ -467,7 +467,7 @@ def test_a_switch_of_4_1_also_keeps_a_move_from_starting(
     )
     stored["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat()
     prod.cluster.others["configmaps/database-switch"] = stored
-    refuses(prod, clusters, "move --yes", "ops database switch restored --to 2")
+    refuses(prod, clusters, "move --yes", "finish it with version 5.1.0")
 
 
 @pytest.mark.parametrize(("minute", "wait"), [(55, 6), (59, 2), (0, 1)])
