@@ -1,7 +1,7 @@
-"""Reports a site that its settings keep stopped, with the one fix that starts all of it again."""
+"""Reports a site that its settings keep stopped, with the fix that starts it again."""
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from dataclasses import replace
 
 from honeydue import suggest
 from honeydue.config import changes
@@ -24,19 +24,23 @@ def check(readings: Readings) -> Iterator[Line]:
     services = _services_as_written(stack.name, configs[-1])
     public, has_the_setting = stopped_sites(services), changes.is_site_stopped(configs[-1])
     if not public and not has_the_setting:
-        return  # This spares a running site the time for reading every earlier release.
+        return
 
-    oldest_first = [_services_as_written(stack.name, config) for config in configs]
-    edits = [_command_to_start(name, oldest_first) for name in _stopped_with_the_site(oldest_first)]
+    to_start, edits = list(public), []
     if has_the_setting:
         about, cause = "the site", f"`{STOPPED}` is true"
+        edits.append(suggest.pulumi("config rm", STOPPED))
         if any(service.hosts and not service.is_stopped for service in services.values()):
-            edits = []  # The site runs without the setting, so other stops have their own reasons.
-        edits.insert(0, suggest.pulumi("config rm", STOPPED))
+            to_start = []  # The site runs without them, so those stops have their own reasons.
     else:
         about, cause = ", ".join(public), "the settings have `replicas: 0`"
+    edits += [_command_to_start(stack.name, name, configs) for name in to_start]
+    stopped = [name for name, service in services.items() if service.is_stopped]
+    advice = _advise_starting(history, edits)
+    if others := [name for name in stopped if name not in to_start]:
+        advice = replace(advice, steps=[*advice.steps, _name_the_others(others)])
     cause += ", and without pods users get error 503"
-    fix = _advise_starting(history, edits).render()
+    fix = advice.render()
     yield warning_about(about, "stopped", cause, fix, kind=Kind.STOPPED)
 
 
@@ -61,35 +65,19 @@ def _services_as_written(stack: str, config: Config) -> Services:
     return read_services(stack, changes.apply_change(config, {STOPPED: None}))
 
 
-def _stopped_with_the_site(oldest_first: Sequence[Services]) -> list[str]:
-    """Return the stopped public services, and the workers and jobs that were stopped with them.
-
-    Those were stopped by the same revision, or while no public service ran. Any other worker or
-    job was stopped for a reason of its own, so starting the site must not start it.
-    """
-    public = stopped_sites(oldest_first[-1])
-    if not public:
-        return []
-    chosen: set[str] = set()
-    for before, after in pairwise([{}, *oldest_first]):
-        stopped = {name for name in after if after[name].is_stopped}
-        were_stopped = {name for name in before if before[name].is_stopped}
-        were_running = before.keys() - were_stopped
-        stops_a_public_service = bool(stopped & were_running & set(public))
-        is_site_down = all(service.is_stopped for service in after.values() if service.hosts)
-        chosen &= stopped  # Only a service's last stop counts.
-        if stops_a_public_service or is_site_down:
-            chosen |= stopped - were_stopped
-    return [name for name in oldest_first[-1] if name in chosen or name in public]
+def _name_the_others(names: Sequence[str]) -> Step:
+    return Step(
+        f"that leaves {', '.join(names)} stopped, which you may have paused on purpose. "
+        "See docs/services.md#stop-a-service-or-the-whole-site"
+    )
 
 
-def _command_to_start(name: str, oldest_first: Sequence[Services]) -> str:
-    """Return the edit that resumes a job, or gives a service its last number of replicas."""
-    if oldest_first[-1][name].suspend:
-        return suggest.pulumi("config rm --path", f"{SERVICES}.{name}.suspend")
+def _command_to_start(stack: str, name: str, oldest_first: Sequence[Config]) -> str:
+    """Return the edit that gives a service its last number of replicas."""
     count = 1
-    for services in reversed(oldest_first):
-        if name in services and services[name].replicas:
-            count = services[name].replicas
+    for config in reversed(oldest_first):
+        service = _services_as_written(stack, config).get(name)
+        if service and service.replicas:
+            count = service.replicas
             break
     return suggest.pulumi("config set --path", f"{SERVICES}.{name}.replicas", str(count))

@@ -54,7 +54,7 @@ def test_a_stopped_site_is_not_healthy_and_the_advice_starts_it(
 def paste_the_fix(prod: FakeProduction) -> None:
     """Run the only fix of a stopped site: its edits of the stack file, and then its deploy."""
     (fix,) = (found["fix"] for found in prod.findings() if found["symptom"] == "stopped")
-    *edits, deploy = fix.removeprefix("to start it: ").split(" && ")
+    *edits, deploy = fix.splitlines()[0].removeprefix("to start it: ").split(" && ")
     for edit in edits:
         match shlex.split(edit.partition(" config ")[2].replace(" --path ", " ")):
             case ["rm", path]:
@@ -156,12 +156,12 @@ def test_a_renamed_service_does_not_hide_that_a_rollback_starts_the_site(
 @pytest.mark.parametrize(
     "steps",
     [
-        [{f"{API}.replicas": 0, "services.worker.replicas": 0, "services.digest.suspend": True}],
-        [{f"{API}.replicas": 0}, {"services.worker.replicas": 0, "services.digest.suspend": True}],
-        [{f"{API}.replicas": 0, "services.worker.replicas": 0}, {"stopped": True}],
+        [{f"{API}.replicas": 0, "services.digest.suspend": True}],
+        [{f"{API}.replicas": 0}, {"services.digest.suspend": True}],
+        [{f"{API}.replicas": 0, "services.digest.suspend": True}, {"stopped": True}],
     ],
 )
-def test_one_fix_starts_what_was_stopped_with_the_site_and_nothing_else(
+def test_the_fix_starts_the_public_services_and_names_the_other_stopped_ones(
     prod: FakeProduction, program: FakeProgram, steps: list[dict[str, Any]]
 ) -> None:
     program.up(SITE | {"services.importer": WORKER})
@@ -169,10 +169,12 @@ def test_one_fix_starts_what_was_stopped_with_the_site_and_nothing_else(
     for edits in steps:
         program.up(edits)
     program.up({"release": "bbbbbbb"})
+    prod.ops("status")
+    assert "that leaves digest, importer stopped" in prod.output
 
     paste_the_fix(prod)
 
-    assert running(prod) == RUNNING
+    assert running(prod) == {"api": 3, "worker": 1}
 
 
 def test_no_advice_sets_replicas_that_a_stopped_site_would_ignore(
