@@ -5,7 +5,7 @@ Only this rule sees references expanded. The result may have secrets, so no mess
 
 import re
 import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -17,7 +17,6 @@ from honeydue.config.models.base import Error, Place
 from honeydue.config.models.database import Connection
 from honeydue.config.models.other_databases import Address
 from honeydue.config.models.service_config import ALL
-from honeydue.config.models.services import Service
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import GivenText, expand, expand_variables, list_texts_by_pod
 from honeydue.errors import NEXT_LINE
@@ -158,22 +157,6 @@ def _refer_to_secret(
 
 
 # Who uses which database
-
-
-def list_other_databases(services: Collection[Service], settings: Settings) -> list[str]:
-    """Return the secrets and settings that give these services another database."""
-    in_secrets = other_databases.find_in_secrets(settings)
-    names = in_secrets.keys() & chain.from_iterable(map(settings.secrets_of, services))
-    in_use = list(chain.from_iterable(in_secrets[name] for name in names))
-    places: set[Place] = {("services", service.name) for service in services}
-    gets_shared = any(service.secrets == ALL for service in services)
-    for use in _find_uses(settings):
-        is_given = gets_shared if use.place[0] == "environment" else use.place[:2] in places
-        if is_given and not any(
-            _is_same_database(use.connection, connection) for connection in in_use
-        ):
-            names.add(format_key(use.place))
-    return sorted(names)
 
 
 def find_mentions(other: str, settings: Settings) -> list[str]:

@@ -299,11 +299,15 @@ def test_a_return_across_another_databases_migration_says_that_it_stays(
     before = upgrade_the_identity_server(prod, **fields)
     assert prod.ops(f"{command} {before} --dry-run") == 0
     assert "other databases keep today's data, with any later migration: DSN" in prod.output
-    assert "preceded it" not in prod.output
 
 
 def test_a_migration_of_the_main_database_still_names_its_backup(prod: FakeProduction) -> None:
     before = upgrade_the_identity_server(prod, secrets=["POSTGRES_PASSWORD"], preDeploy=["migrate"])
     assert prod.ops(f"rollback {before} --dry-run") == 0
     assert f"Backup {prod.stack.history().revisions[-1].backup} preceded it" in prod.output
+
+
+def test_a_rollback_mentions_no_other_database_if_none_is_listed(prod: FakeProduction) -> None:
+    Damaged(prod)
+    assert prod.ops("rollback --dry-run") == 0
     assert "other databases" not in prod.output
