@@ -19,8 +19,7 @@ ENTRIES: Final = {
     DangerKind.STALE_FILE: ["… will be reverted, although … has applied a change"],
     DangerKind.ROLLED_BACK_COMMIT: ["… was rolled back, and will be deployed again"],
     DangerKind.OLDER_COMMIT: [
-        "…, because … lacks these commits",
-        "git cannot tell whether … has the changes of these commits",
+        "…, because … may lack these commits",
         "… Git cannot compare them in …",
         "…, because … is older",
     ],

@@ -1,16 +1,15 @@
-"""Finds the running commits whose changes a target lacks, even as rebased or squashed copies.
+"""Finds the running commits that a target may lack, even as rebased or squashed copies.
 
 A commit is kept if the target has its own change in the same place: the lines that it added, none
 that it removed, and exactly its binary files and modes. It is also kept if one of the target's
 commits had all that, and later commits have edited the change without undoing it.
 
-What a later running commit has replaced is not required, because that commit is checked too. A
-commit without such evidence is called lost only if the target shows no trace of it, and is
-otherwise a doubt. The functions raise CalledProcessError if git cannot compare the commits.
+What a later running commit has replaced is not required, because that commit is checked too. The
+functions raise CalledProcessError if git cannot compare the commits.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from enum import Enum, auto
 from functools import cached_property
 from pathlib import Path
@@ -26,13 +25,6 @@ from honeydue.local.patches import (
     read_patches,
     run_git,
 )
-
-
-class Missing(NamedTuple):
-    """`HASH SUBJECT` of the commits that a target lacks or may lack, newest first."""
-
-    lost: Sequence[str] = ()
-    doubtful: Sequence[str] = ()
 
 
 class _Kind(Enum):
@@ -70,32 +62,30 @@ def commits_beyond(folder: Path, commit: str, other: str, *options: str) -> list
     return run_git(folder, *LOG, "--format=%h %s", *selection, *options).split("\n")[:-1]
 
 
-def find_missing(folder: Path, running: str, target: str) -> Missing:
-    """Return the commits of `running` that change the folder, and that `target` may not have.
+def find_missing(folder: Path, running: str, target: str) -> list[str]:
+    """Return `HASH SUBJECT` of the commits of `running` that `target` may lack, newest first.
 
-    If `target` is an ancestor of `running`, every later commit except merges is lost, whichever
-    files it changes.
+    Only commits that change the folder count. But if `target` is an ancestor of `running`, every
+    later commit except merges counts, whichever files it changes.
     """
     base = run_git(folder, "merge-base", running, target).strip()
     if base.startswith(target) and (newer := commits_beyond(folder, running, base, "--no-merges")):
-        return Missing(lost=newer)
+        return newer
     running, target = run_git(folder, "rev-parse", running, target).split()
     commits = read_commits(folder, running, beyond=target)
     target_commits = read_commits(folder, target, beyond=running)
     comparison = _Comparison(folder, running, target, commits, target_commits)
 
-    lost, doubtful = [], []
-    unsettled_paths: set[str] = set()
+    missing = []
+    missing_paths: set[str] = set()
     for commit in commits:
-        is_kept = comparison.is_kept(commit)
-        # A commit that a missing one has replaced is not required, but belongs in the list.
-        if (not is_kept or commit.paths & unsettled_paths) and comparison.is_lost(commit):
-            lost.append(commit.title)
-        elif not is_kept:
-            doubtful.append(commit.title)
-        if not is_kept:
-            unsettled_paths |= commit.paths
-    return Missing(lost, doubtful)
+        if not comparison.is_kept(commit):
+            missing.append(commit.title)
+            missing_paths |= commit.paths
+        elif commit.paths & missing_paths and comparison.is_undone(commit):
+            # A commit that a missing one has replaced is not required, but belongs in the list.
+            missing.append(commit.title)
+    return missing
 
 
 class _Comparison:
@@ -138,21 +128,9 @@ class _Comparison:
                 return True
         return False
 
-    def is_lost(self, commit: Commit) -> bool:
-        """Return True if the target is without the change, and its commits show no trace of it."""
-        if _list_added_text([commit]) & self._target_text:
-            return False
-        if self._list_edits([commit]) & self._target_edits:
-            return False
+    def is_undone(self, commit: Commit) -> bool:
+        """Return True if the target is without the change, including what no longer runs."""
         return self._find_states(commit, [self._target], whole=True) == [_State.UNDONE]
-
-    @cached_property
-    def _target_text(self) -> set[str]:
-        return _list_added_text(self._target_commits)
-
-    @cached_property
-    def _target_edits(self) -> set[tuple[str, str]]:
-        return self._list_edits(self._target_commits)
 
     @cached_property
     def _related(self) -> list[Commit]:
@@ -227,16 +205,6 @@ def _list_renames(commits: Iterable[Commit]) -> list[FileChange]:
     for commit in commits:
         renames += [change for change in commit.patch if len(change.paths) == 2]
     return renames
-
-
-def _list_added_text(commits: Iterable[Commit]) -> set[str]:
-    """Return the lines that the commits add to any file, without indentation."""
-    lines = set()
-    for commit in commits:
-        for addition in _list_additions(commit.patch):
-            if addition.line and _has_words(addition.line):
-                lines.add(addition.line.strip())
-    return lines
 
 
 def _has_words(line: str) -> bool:

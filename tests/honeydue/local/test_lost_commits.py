@@ -25,18 +25,13 @@ def app(tmp_path: Path) -> Repository:
     return app
 
 
-def judge(app: Repository, folder: str = ".") -> dict[str, str]:
-    """Return "lost" or "doubt" for the subject of each running commit that is not kept."""
+def lost(app: Repository, folder: str = ".") -> list[str]:
+    """Return the subject of each running commit that the target may lack."""
     running, files = app.git("rev-parse", "--short=7", "hotfix"), set(app.folder.rglob("*"))
     found = Checkout(app.folder, {"honeydue:app": {"path": folder}}).missing(running, app.head)
     assert set(app.folder.rglob("*")) == files, "it writes nothing"
     assert found is not None
-    verdicts = dict.fromkeys(found.lost, "lost") | dict.fromkeys(found.doubtful, "doubt")
-    return {line.partition(" ")[2]: verdict for line, verdict in verdicts.items()}
-
-
-def lost(app: Repository, folder: str = ".") -> list[str]:
-    return list(judge(app, folder))
+    return [line.partition(" ")[2] for line in found]
 
 
 def start(app: Repository, **files: str) -> None:
@@ -133,13 +128,13 @@ def test_a_thousand_edits_of_the_file_need_few_comparisons(
     assert len(inputs) + b"".join(inputs).count(b"\n") < 50
 
 
-def test_a_loss_is_claimed_only_where_the_target_has_no_trace_of_the_commit(
+def test_a_commit_that_a_missing_one_has_replaced_is_listed_too(
     app: Repository,
 ) -> None:
     app.commit("Add a title", code=f"title\n{LINES}")
-    assert judge(app) == {"Fix it": "lost", "Try a fix": "lost"}
+    assert lost(app) == ["Fix it", "Try a fix"]
     app.commit("Fix it another way", code=f"title\n{LINES}another fix\n")
-    assert judge(app) == {"Fix it": "doubt"}
+    assert lost(app) == ["Fix it"]
 
 
 @pytest.mark.parametrize("end", ["fixed\nmore\n", "more\nfixed\n", "fixed"])
@@ -157,9 +152,9 @@ def test_a_hotfix_that_removes_its_branchs_own_code_does_not_cancel_out(
     app.git("switch", "hotfix")
     app.commit("Remove it", code=LINES)
     app.git("switch", "main")
-    assert judge(app) == {"Remove it": "lost"}
+    assert lost(app) == ["Remove it"]
     app.commit("Edit what was removed", code=f"{LINES}fixed, edited\n")
-    assert judge(app) == {"Remove it": "doubt"}
+    assert lost(app) == ["Remove it"]
 
 
 def test_a_squash_without_its_branchs_debug_line_may_be_edited_there(app: Repository) -> None:
@@ -225,7 +220,7 @@ def test_a_change_without_lines_is_compared_exactly(
     fix = app.commit("Fix")
     app.git("switch", "main")
     app.commit("Add notes", notes="1")
-    assert judge(app) == {"Fix": "lost"}
+    assert lost(app) == ["Fix"]
     app.git("cherry-pick", fix)
     assert lost(app) == []
 
@@ -237,7 +232,7 @@ def test_a_deleted_file_is_not_gone_if_the_target_has_renamed_it(app: Repository
     app.git("switch", "main")
     app.git("mv", "code", "moved")
     app.commit("Move it")
-    assert judge(app) == {"Delete it": "doubt"}
+    assert lost(app) == ["Delete it"]
 
 
 def test_the_operators_git_configuration_does_not_matter(

@@ -205,12 +205,11 @@ def test_no_loss_is_missed_and_most_kept_changes_pass(tmp_path: Path) -> None:
             developer.take_step()
         for running, target in developer.list_deploys():
             missing = find_missing(developer.app.folder, running.commit, target.commit)
-            verdict = "lost" if missing.lost else "doubt" if missing.doubtful else "kept"
+            verdict = "lost" if missing else "kept"
             truth = target.judge(running)
             seeds[truth, verdict].append(f"{seed}: {running.commit}...{target.commit}")
 
     print("By truth and verdict:", {outcome: len(cases) for outcome, cases in seeds.items()})
     assert not seeds["lost", "kept"], "a loss is missed"
-    assert not seeds["kept", "lost"], "a loss is claimed where there is none"
-    assert len(seeds["kept", "kept"]) > 10 * len(seeds["kept", "doubt"])
+    assert len(seeds["kept", "kept"]) > 10 * len(seeds["kept", "lost"])
     assert seeds["lost", "lost"]

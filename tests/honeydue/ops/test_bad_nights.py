@@ -164,7 +164,7 @@ class Operator:
             if code is not None and not (is_announced and has_consent):
                 found.append(f"C: an earlier {place}")
         for name, fix in fixes.items():
-            is_announced = re.search(f"DANGER: .*{name}.* will lose .*{fix}", announcement)
+            is_announced = re.search(f"DANGER: .*{name}.* (will|may) lose .*{fix}", announcement)
             is_excused = command.startswith("rollback") or (is_announced and has_consent)
             is_retried = fix in command  # Its own deploy may reject it.
             if code is not None and self._has_lost(name, fix) and not (is_excused or is_retried):

@@ -69,7 +69,7 @@ def test_a_month_of_git_habits_meets_a_danger_only_where_code_is_lost(
     app.git("switch", "main")
     app.commit("Add sharing", sharing="on")
     app.git("cherry-pick", picked)
-    prod.refuses("deploy --yes", f"lacks these commits:\n  {hotfix} Fix tasks\n")
+    prod.refuses("deploy --yes", f"may lack these commits:\n  {hotfix} Fix tasks\n")
     assert "Fix a typo" not in prod.output
     assert program.running() == hotfix
     paste(prod)
@@ -117,7 +117,7 @@ def test_an_interrupted_fix_counts_while_the_cluster_is_unreachable(
     prod.ops("deploy --yes --no-rollback")
     prod.crash(*NODES)
     prod.ops("deploy --settings-only --dry-run")
-    assert f"lacks these commits:\n  {fix} Fix tasks\n" in prod.output
+    assert f"may lack these commits:\n  {fix} Fix tasks\n" in prod.output
 
 
 def test_the_interrupted_deploy_of_a_renamed_service_is_finished_with_its_own_commit(
@@ -146,7 +146,7 @@ def test_a_database_switch_drops_an_interrupted_fix_only_with_consent(
     api["metadata"]["annotations"] = {CHANGED_BY: str(damaged.program.history.revisions[-1].number)}
     api["status"] = {"availableReplicas": 1}
     switch = "database switch restored --to bbbbbbb --yes --break-lock"
-    prod.refuses(switch, "api will lose the pods of the unfinished")
+    prod.refuses(switch, "lose the pods of the unfinished")
 
 
 def test_renaming_a_service_does_not_hide_a_loss(
@@ -168,7 +168,7 @@ def test_another_service_of_its_repository_does_not_hide_a_renamed_ones_loss(
     program.up({"services.docs": fixed, "services.web": fixed})
     renamed = {"build": {"path": str(web.folder), "commit": first}}
     program.edit({"services.web": None, "services.site": renamed})
-    prod.refuses("deploy --settings-only --yes", "site will lose the code")
+    prod.refuses("deploy --settings-only --yes", "site may lose the code")
 
 
 @pytest.mark.parametrize("name", ["web", "site"], ids=["the same service", "a renamed one"])
@@ -180,7 +180,7 @@ def test_a_deploy_of_only_the_settings_is_offered_if_it_keeps_the_code(
     program.up({"services.web": {"build": {"path": str(web.folder), "commit": fix}}})
     program.edit({"services.web": None})
     program.edit({f"services.{name}": {"build": {"path": str(web.folder), "commit": old}}})
-    prod.refuses(f"deploy {old} --service {name} --yes", "lacks these commits")
+    prod.refuses(f"deploy {old} --service {name} --yes", "may lack these commits")
     assert "undo that edit" not in prod.output, "the old commit is also on the command line"
     is_offered = "ops deploy --settings-only" in prod.output
     assert is_offered == (prod.ops("deploy --settings-only --yes") == 0) == (name == "web")
@@ -237,7 +237,7 @@ def test_a_doubt_claims_no_loss(
     app.git("switch", "main")
     program.edit({"release": app.commit("Fix tasks properly", tasks="3")})
 
-    prod.refuses("deploy --yes", f"git cannot tell whether {app.head} has the changes")
+    prod.refuses("deploy --yes", f"{app.head} may lack these commits")
 
     assert f"{hotfix} Fix tasks\n" in prod.output
     assert not re.search("will lose|lacks", prod.output)
