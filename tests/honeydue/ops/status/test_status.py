@@ -342,3 +342,19 @@ def test_the_health_is_unknown_while_an_unfinished_run_may_have_changed_what_run
     api["status"] = {}
     assert prod.ops("status") == 1
     assert "prod: unhealthy" in prod.output
+
+
+def test_a_host_has_one_row_unless_a_url_fails(prod: FakeProduction) -> None:
+    FakeProgram(prod).up({"services.api.smokeTest": ["/tasks", "/me"]})
+    prod.ops("status")
+    (row,) = re.findall(f"(?m)^.*{HOST}.*$", prod.output)
+    assert re.fullmatch(rf"{HOST}  3 URLs pass within \d+ ms", row)
+
+    def fail_for_tasks(environ, start_response):
+        status = 500 if environ["PATH_INFO"] == "/tasks" else 200
+        return Response(status=status)(environ, start_response)
+
+    prod.network.apps[HOST] = fail_for_tasks
+    prod.ops("status")
+    assert re.search(f"https://{HOST}/tasks +500 after", prod.output)
+    assert re.search(f"https://{HOST}/me +200 after", prod.output)

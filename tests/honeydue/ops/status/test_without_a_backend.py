@@ -65,7 +65,7 @@ def test_a_token_in_the_environment_is_not_taken_for_a_missing_login(
     prod.pulumi.offline_error = WITH_A_TOKEN + error
     prod.ops("status --stack prod")
     assert "backend is unreachable" in prod.output
-    assert f"https://{HOST}/  200 after" in prod.output
+    assert f"{HOST}  1 URL passes" in prod.output
 
 
 @pytest.mark.parametrize(
