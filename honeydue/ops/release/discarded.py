@@ -6,11 +6,11 @@ services would start, so those two need the operator's consent.
 
 from collections.abc import Sequence
 
+from honeydue.advice import Step
 from honeydue.config import changes
 from honeydue.errors import OpsError
 from honeydue.ops.pulumi.stack import Stack
 from honeydue.ops.release import encrypted_since
-from honeydue.release.planning.advice import Step
 from honeydue.release.planning.dangers import Danger, DangerKind, build_refusal
 from honeydue.release.planning.plan import Plan
 from honeydue.release.planning.targets import unfinished_rollback

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from honeydue import suggest
+from honeydue.advice import Advice, Step
 from honeydue.config import changes
 from honeydue.config.changes import SERVICES, STOPPED, Config
 from honeydue.config.loading.parsing import read_services
@@ -11,7 +12,6 @@ from honeydue.config.models.services import Services, stopped_sites
 from honeydue.health.findings import Kind, warning_about
 from honeydue.ops.status.readings import Line, Readings
 from honeydue.release.history.history import History
-from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.planning.targets import find_code_before_a_failed_start
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from honeydue import suggest
+from honeydue.advice import Step
 from honeydue.config.changes import Config
 from honeydue.config.infrastructure import read_infrastructure
 from honeydue.config.loading.messages import SettingsError
@@ -12,7 +13,6 @@ from honeydue.config.models.other_databases import Address
 from honeydue.config.models.settings import Settings
 from honeydue.release.history.revision import Revision
 from honeydue.release.planning import targets
-from honeydue.release.planning.advice import Step
 from honeydue.release.planning.dangers import Danger, DangerKind
 from honeydue.release.planning.diff import Diff
 from honeydue.release.planning.plan import Plan

@@ -1,12 +1,12 @@
 """Keeps plain Pulumi from creating a stack a second time, after its state was lost."""
 
 from honeydue import suggest
+from honeydue.advice import Advice, Step
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.state import State, Type
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.planning.advice import Advice, Step
 
 
 def refuse_a_lost_state(previous: State, settings: Settings) -> None:

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pulumi
 
+from honeydue.advice import Step
 from honeydue.clients.pulumi.internals import Amendment, Declaration, amend_all
 from honeydue.clients.pulumi.state import EXTRAS_PAGE, OWN_LIST, PROVIDERS, State, describe
-from honeydue.release.planning.advice import Step
 from honeydue.release.planning.dangers import Danger, DangerKind
 from honeydue.release.run.resources import Resources, has_urn_in
 

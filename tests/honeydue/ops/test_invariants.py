@@ -18,8 +18,8 @@ import hypothesis
 import pytest
 from hypothesis import strategies
 
+from honeydue.advice import Advice, Step
 from honeydue.health.findings import Kind
-from honeydue.release.planning.advice import Advice, Step
 from honeydue.release.report.next_steps import WAIT_FOR_HETZNER, Track
 from honeydue.release.report.summary import summarize
 from tests.support import sampling
