@@ -6,6 +6,7 @@ from datetime import date, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue import suggest
+from honeydue.advice import advise
 from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json
 
@@ -25,7 +26,7 @@ def warn_of_expiries(expiries: Iterable[Expiry], now: datetime) -> Iterator[Find
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
             cause = f"its expiry date is {expiry.day}"
-            yield warning_about(expiry.about, symptom, cause, expiry.fix)
+            yield warning_about(expiry.about, symptom, cause, advise(expiry.fix))
 
 
 class Reminder(NamedTuple):
@@ -38,7 +39,7 @@ class Reminder(NamedTuple):
 
 def warn_of_due_reminders(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
     return [
-        warning_about(about, symptom, cause, fix)
+        warning_about(about, symptom, cause, advise(fix))
         for day, about, symptom, cause, fix in reminders
         if day <= str(now.date())
     ]

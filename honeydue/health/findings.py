@@ -1,9 +1,12 @@
 """The result of a health rule, for deploys, `ops status` and the alerts."""
 
+from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
 from enum import IntEnum, auto
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from honeydue.advice import Fix, format_fix, parse_fix
 
 ANYTHING: Final = "*"
 
@@ -47,7 +50,7 @@ class Finding:
     about: str
     symptom: str  # like a Kubernetes reason
     cause: str
-    fix: str = ""
+    fix: Fix = ()
     critical: bool = True
     """Users or data are at risk. The heartbeat then raises the urgent alert."""
     hides: str = ""
@@ -60,6 +63,17 @@ class Finding:
     service: str = ""  # the affected service, for the kinds POD and RELEASE
     pods: tuple[str, ...] = ()
     log: tuple[str, ...] = ()  # the last lines of the first pod
+
+    def to_log(self) -> list[Any]:
+        """Return the six fields that the heartbeat logs, and that every version of `ops` reads."""
+        fix = format_fix(self.fix)
+        return [self.about, self.symptom, self.cause, fix, self.critical, self.hides]
+
+    @staticmethod
+    def from_log(fields: Sequence[Any]) -> "Finding":
+        """Undo `to_log`. Raises ValueError for another number of fields."""
+        about, symptom, cause, fix, critical, hides = fields
+        return Finding(about, symptom, cause, parse_fix(fix), critical, hides)
 
     @property
     def title(self) -> str:

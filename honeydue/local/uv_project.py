@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 from zipfile import BadZipFile, ZipFile
 
-from honeydue.errors import NEXT_LINE, OpsError
+from honeydue.advice import rerun
+from honeydue.errors import OpsError
 from honeydue.local import installation
 
 _PROGRAM: Final = "honeydue-infrastructure"
@@ -26,9 +27,11 @@ def require_no_workspace(folder: Path) -> None:
             raise OpsError(
                 f"{folder} is a member of the uv workspace in {root}, so uv would use that "
                 "workspace's lock and virtualenv for the project",
-                f"use a directory outside of {root},{NEXT_LINE}"
-                f'or add "{folder.relative_to(root)}" to `exclude` under [tool.uv.workspace] in '
-                f"{file}, and rerun the command",
+                f"use a directory outside of {root},",
+                rerun(
+                    f'or add "{folder.relative_to(root)}" to `exclude` under [tool.uv.workspace] '
+                    f"in {file}, and"
+                ),
             )
 
 

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final
 
+from honeydue.advice import Part, Step, advise
 from honeydue.config.loading.messages import format_key, suggest_set_command
 from honeydue.config.models.base import Error
 from honeydue.config.models.service_config import ALL
@@ -52,7 +53,7 @@ def find_errors(settings: Settings) -> Iterator[Error]:
                         f"because no service that gets this value lists {callee} in `calls`"
                     )
                     fix = _advise_calling(callee, callers, advised, settings.stack)
-                    yield Error(text.place, cause, fix)
+                    yield Error(text.place, cause, advise(fix))
                     break  # Only a setting's first error is printed.
 
 
@@ -91,7 +92,7 @@ def _may_call(caller: Service, callee: str) -> bool:
 
 def _advise_calling(
     callee: str, callers: list[Service], advised: dict[str, list[str]], stack: str
-) -> str:
+) -> Part:
     """Return how to allow a call, and record it in `advised`.
 
     `advised` has the names that earlier fixes add to each service's `calls`, so that no command
@@ -109,4 +110,4 @@ def _advise_calling(
     if callee not in added:
         added.append(callee)
     index = len(caller.calls) + added.index(callee)
-    return suggest_set_command(stack, (*place, "calls", index), callee)
+    return Step("", suggest_set_command(stack, (*place, "calls", index), callee))

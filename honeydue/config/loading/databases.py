@@ -10,6 +10,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from honeydue import suggest
+from honeydue.advice import Fix, Step, advise
 from honeydue.config.loading import secret_names
 from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
 from honeydue.config.models import other_databases, variables
@@ -19,7 +20,6 @@ from honeydue.config.models.other_databases import Address
 from honeydue.config.models.service_config import ALL
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import GivenText, expand, expand_variables, list_texts_by_pod
-from honeydue.errors import NEXT_LINE
 
 _OF_A_SHELL: Final = re.compile(
     r"""
@@ -70,15 +70,16 @@ def _check_addresses_in_secrets(settings: Settings) -> Iterator[Error]:
             yield Error(("secrets", name), f"cannot be backed up: it must be like {_URL_FORM}")
         elif name in undecided and name in listed:
             cause = "has the addresses of several databases, but only the first is backed up"
-            fix = "give each further one a secret of its own, as in:" + NEXT_LINE
-            yield Error(("secrets", name), cause, fix + _explain_storing(stack, f"{name}_2"))
+            purpose = "give each further one a secret of its own, as in:"
+            fix = advise(purpose, _explain_storing(stack, f"{name}_2"))
+            yield Error(("secrets", name), cause, fix)
         elif name in undecided:
             steps = (
-                f"to back it up: {suggest_set_command(stack, place, 'true')}",
-                f"if it is not yours to back up: {suggest_set_command(stack, place, 'false')}",
+                Step("to back it up", suggest_set_command(stack, place, "true")),
+                Step("if it is not yours to back up", suggest_set_command(stack, place, "false")),
             )
             cause = f"is missing: the secret {name} has the URL of a database that is not backed up"
-            yield Error(place, cause, NEXT_LINE.join(steps))
+            yield Error(place, cause, steps)
 
 
 def _check_addresses_outside_secrets(settings: Settings) -> Iterator[Error]:
@@ -94,7 +95,7 @@ def _check_addresses_outside_secrets(settings: Settings) -> Iterator[Error]:
         edits = _refer_to_secret(place, name, replaced, settings) if place in replaced else []
         given = "the variable's whole value" if edits else "the database's URL"
         purpose = f"backups are listed by a secret's name, so store {given}, without references:"
-        fix = purpose + NEXT_LINE + _explain_storing(settings.stack, name, *edits)
+        fix = advise(purpose, _explain_storing(settings.stack, name, *edits))
         yield Error(place, "points to another database, which is not backed up", fix)
 
 
@@ -111,24 +112,23 @@ def _is_same_database(used: Connection, known: Connection) -> bool:
 # The fixes
 
 
-def _explain_storing(stack: str, name: str, *edits: str) -> str:
+def _explain_storing(stack: str, name: str, *edits: str) -> Fix:
     """Return the commands that store a database's URL as a secret, and back that up."""
     store = suggest_set_command(stack, ("secrets", name), "", secret=True)
     listing = suggest_set_command(stack, ("database", "others", name), "true")
     otherwise = "If the database is not yours to back up, write false instead of true"
-    return " && ".join((store, *edits, listing)) + NEXT_LINE + otherwise
+    return advise(Step("", " && ".join((store, *edits, listing))), otherwise)
 
 
-def explain_resuming(stack: str, name: str) -> str:
+def explain_resuming(stack: str, name: str) -> Fix:
     """Return the fix for a listed secret that the deployed release is missing."""
     store = suggest_set_command(stack, ("secrets", name), "", secret=True)
     forget = suggest_remove_command(stack, ("database", "others", name))
     deploy = suggest.ops("deploy", settings_only=True)
-    steps = (
-        f"to back it up again: {store} && {deploy}",
-        f"if no service uses that database any more: {forget} && {deploy}",
+    return advise(
+        Step("to back it up again", f"{store} && {deploy}"),
+        Step("if no service uses that database any more", f"{forget} && {deploy}"),
     )
-    return NEXT_LINE.join(steps)
 
 
 def _is_replaceable(use: Use) -> bool:

@@ -5,10 +5,10 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from honeydue.advice import advise, format_problem
 from honeydue.config.changes import Config, leaves
 from honeydue.config.models.base import Error
 from honeydue.config.models.settings import Settings
-from honeydue.errors import FIX
 
 SETTINGS_BYTES: Final = 130_000
 """Pulumi passes all settings in one environment variable, which Linux limits to 128 KiB."""
@@ -29,7 +29,7 @@ def find_errors(given: Config) -> Iterator[Error]:
             max(sizes, key=sizes.__getitem__),
             f"is the longest of settings that are too large: their limit is {SETTINGS_BYTES:,} "
             "bytes, because Pulumi cannot start the program with more on Linux",
-            "move large files into an image or a bucket",
+            advise("move large files into an image or a bucket"),
         )
     at_boot = [
         place for place in sizes if place[0] == "docker:registryAuth" or "sshPublicKey" in place
@@ -54,7 +54,8 @@ def find_warnings(settings: Settings) -> Iterator[str]:
     """
     records = len(settings.hosts) * len(settings.cluster.nodes)
     if records > DNS_RECORDS:
-        yield (
+        yield format_problem(
             f"the stack needs {records} DNS records, one for each host and node, but Cloudflare's "
-            f"newer free zones hold {DNS_RECORDS}{FIX}check your zone's limit, or use fewer hosts"
+            f"newer free zones hold {DNS_RECORDS}",
+            "check your zone's limit, or use fewer hosts",
         )

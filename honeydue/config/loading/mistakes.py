@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Final
 
+from honeydue.advice import Step, advise
 from honeydue.config.changes import Config, leaves, leaves_of_file, short_name, value
 from honeydue.config.loading import (
     call_mistakes,
@@ -36,7 +37,6 @@ from honeydue.config.models.texts import list_texts, strip_comments
 from honeydue.config.models.traefik import IpStrategy
 from honeydue.config.networks import PINNED
 from honeydue.config.stacks import APPLICATION
-from honeydue.errors import NEXT_LINE
 
 NOT_ENCRYPTED: Final = "is not encrypted; if it was ever committed, revoke it"
 _B2: Final = {
@@ -69,7 +69,7 @@ def find_in_values(given: Config, spelled: Config) -> Iterator[Error]:
             yield Error(place, validators.PLACEHOLDER)
         elif "\ufffd" in setting and place[0] != "services":
             cause = "was not UTF-8, so Pulumi has replaced some of its bytes"
-            yield Error(place, cause, "convert it to UTF-8 or base64, and set it again")
+            yield Error(place, cause, advise("convert it to UTF-8 or base64, and set it again"))
         elif check := _KEYS.get(place):
             try:
                 check(validators.clean_key_file(setting))
@@ -88,10 +88,10 @@ def _check_name_secure(given: Config, spelled: Config) -> Iterator[Error]:
     Pulumi takes a section whose only key is `secure` for an encrypted value.
     """
     if value(given, "environment.secure") is not None:
-        yield Error(("environment", "secure"), "is Pulumi's mark of a secret", "rename it")
+        yield Error(("environment", "secure"), "is Pulumi's mark of a secret", advise("rename it"))
     if value(given, "secrets.secure") is None:
         return
-    yield Error(("secrets", "secure"), "is Pulumi's mark of a secret", "rename it")
+    yield Error(("secrets", "secure"), "is Pulumi's mark of a secret", advise("rename it"))
     for place, typed in leaves_of_file(spelled):
         if place[0] == "secrets" and typed and isinstance(typed, str):
             yield Error(place, NOT_ENCRYPTED)
@@ -136,7 +136,7 @@ def _check_placeholders_in_services(settings: Settings) -> Iterator[Error]:
         if is_unchanged:
             fix = f"write your own value in Pulumi.{settings.stack}.yaml"
             secret = f"If it is a secret: {plaintext_mistakes.describe_encrypting(text)}"
-            yield Error(text.place, cause, fix + NEXT_LINE + secret)
+            yield Error(text.place, cause, advise(fix, secret))
 
 
 def _check_safeguards(settings: Settings) -> Iterator[Error]:
@@ -154,11 +154,11 @@ def _check_variables(settings: Settings) -> Iterator[Error]:
     stack = settings.stack
     for name in settings.environment.keys() & settings.secrets.keys():
         steps = (
-            f"to keep the secret: {suggest_remove_command(stack, ('environment', name))}",
-            f"to keep this value: {suggest_remove_command(stack, ('secrets', name))}",
+            Step("to keep the secret", suggest_remove_command(stack, ("environment", name))),
+            Step("to keep this value", suggest_remove_command(stack, ("secrets", name))),
         )
         cause = "is also in honeydue:secrets, so the pods would not get this value"
-        yield Error(("environment", name), cause, NEXT_LINE.join(steps))
+        yield Error(("environment", name), cause, steps)
 
     values = settings.environment | settings.secret_values
     given = {name for name in _B2 if values.get(name)}
@@ -191,7 +191,7 @@ def _check_public_variables(settings: Settings) -> Iterator[Error]:
         if settings.app and name.startswith("NEXT_PUBLIC_"):
             cause = "reaches no build, where Next.js would compile it into the pages"
             fix = "move it to the `build.args` and the `environment` of the service that reads it"
-            yield Error(("environment", name), cause, fix)
+            yield Error(("environment", name), cause, advise(fix))
 
 
 def _check_service(service: Service) -> Iterator[Error]:
@@ -200,14 +200,14 @@ def _check_service(service: Service) -> Iterator[Error]:
     if service.pre_deploy and "DB_HOST" in service.pre_deploy.environment:
         cause = "would keep migrations on this server if the application moves to another"
         fix = "delete it. To bypass a connection pooler, set honeydue:database.directHost"
-        yield Error((*place, "preDeploy", "environment", "DB_HOST"), cause, fix)
+        yield Error((*place, "preDeploy", "environment", "DB_HOST"), cause, advise(fix))
     if not service.reads_pods:
         return
     for path in service.files:  # /var/run links to /run in most images.
         if services.is_under(_TOKEN, path) or services.is_under(f"/var{_TOKEN}", path):
             cause = "is read-only, so Kubernetes cannot mount the token for readsPods inside it"
             fix = "use another path, such as /etc/secrets, or mount single files"
-            yield Error((*place, "files", path), cause, fix)
+            yield Error((*place, "files", path), cause, advise(fix))
 
 
 def _check_allow_lists(service: Service) -> Iterator[Error]:
@@ -224,8 +224,10 @@ def _check_allow_lists(service: Service) -> Iterator[Error]:
                 ("services", service.name, "middlewares", index, "ipAllowList", "sourceRange"),
                 f"has Cloudflare's range {found}, but is compared with the visitor's address, so "
                 "visitors would be rejected",
-                "list your own addresses, or delete the middleware. The firewall already admits "
-                "only Cloudflare",
+                advise(
+                    "list your own addresses, or delete the middleware. The firewall already "
+                    "admits only Cloudflare"
+                ),
             )
 
 

@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Iterator
 
+from honeydue.advice import Part, Step, advise
 from honeydue.config.changes import short_name
 from honeydue.config.loading import secret_names
 from honeydue.config.loading.messages import format_key, suggest_remove_command, suggest_set_command
@@ -11,7 +12,6 @@ from honeydue.config.models.base import Error, Place
 from honeydue.config.models.service_config import ALL
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import GivenText, list_texts
-from honeydue.errors import NEXT_LINE
 
 
 def find_errors(settings: Settings) -> Iterator[Error]:
@@ -26,12 +26,12 @@ def find_errors(settings: Settings) -> Iterator[Error]:
     places = [text.place for text in found]
     is_alone = len({_choose_public_entry(text) for text in found}) == 1
     for text in found:
-        steps = (
+        fix = advise(
             _advise_encrypting(text, places, settings),
             "If it is a real secret and was ever committed, replace it at its issuer",
-            f"If it is no secret: {_advise_listing(text, settings, is_alone=is_alone)}",
+            _advise_listing(text, settings, is_alone=is_alone),
         )
-        yield Error(text.place, "looks like a secret, but is in plaintext", NEXT_LINE.join(steps))
+        yield Error(text.place, "looks like a secret, but is in plaintext", fix)
 
 
 def _is_listed_as_public(text: GivenText, settings: Settings) -> bool:
@@ -55,20 +55,20 @@ def _choose_public_entry(text: GivenText) -> str:
     return short_name(format_key(place))
 
 
-def _advise_listing(text: GivenText, settings: Settings, *, is_alone: bool) -> str:
+def _advise_listing(text: GivenText, settings: Settings, *, is_alone: bool) -> Step:
     """Return how to add a text to `honeydue:public`: a command only if it `is_alone`.
 
     Commands for several entries would overwrite each other, or leave a gap in the list.
     """
-    entry = _choose_public_entry(text)
+    purpose, entry = "If it is no secret", _choose_public_entry(text)
     if is_alone:
-        return suggest_set_command(
-            settings.stack, ("public", len(settings.public)), shlex.quote(entry)
-        )
-    return f"add {entry} to the list honeydue:public in Pulumi.{settings.stack}.yaml"
+        place = ("public", len(settings.public))
+        return Step(purpose, suggest_set_command(settings.stack, place, shlex.quote(entry)))
+    file = f"Pulumi.{settings.stack}.yaml"
+    return Step(f"{purpose}: add {entry} to the list honeydue:public in {file}")
 
 
-def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings) -> str:
+def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings) -> Part:
     """Return how to turn this text into a secret, without undoing the other `places`' fixes."""
     if text.kind == "route":
         return (
@@ -81,20 +81,21 @@ def _advise_encrypting(text: GivenText, places: list[Place], settings: Settings)
     stack, place = settings.stack, text.place
     name = secret_names.choose_name(place, settings)
     store = suggest_set_command(stack, ("secrets", name), "", secret=True)
+    move = Step("", f"{store} && {suggest_remove_command(stack, place)}")
     if place[0] == "environment":
-        return f"{store} && {suggest_remove_command(stack, place)}"
+        return move
     if text.kind == "argument":
         mount = (
             f"list it in build.secrets, and use RUN --mount=type=secret,id={name},env={place[-1]}"
         )
-        return f"{store} && {suggest_remove_command(stack, place)}{NEXT_LINE}Then {mount}"
-    steps = [store, suggest_set_command(stack, place, shlex.quote(f"$({name})"))]
+        return advise(move, f"Then {mount}")
+    commands = [store, suggest_set_command(stack, place, shlex.quote(f"$({name})"))]
     if (listed := settings.services[str(place[1])].secrets) != ALL:
         in_service = [other for other in places if other[:2] == place[:2]]
         variables = [other for other in in_service if other[-2] == "environment"]
         index = len(listed) + variables.index(place)
-        steps.append(suggest_set_command(stack, (*place[:2], "secrets", index), name))
-    return " && ".join(steps)
+        commands.append(suggest_set_command(stack, (*place[:2], "secrets", index), name))
+    return Step("", " && ".join(commands))
 
 
 def describe_encrypting(text: GivenText) -> str:

@@ -4,13 +4,13 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from honeydue.advice import advise
 from honeydue.config.loading.plaintext import HINTS_AT_A_SECRET
 from honeydue.config.models.base import Error
 from honeydue.config.models.services import PRE_DEPLOY, Service, with_pre_deploy_jobs
 from honeydue.config.models.settings import Settings
 from honeydue.config.models.texts import GivenText, list_texts_by_pod
 from honeydue.config.models.variables import OF_REDIS, references
-from honeydue.errors import NEXT_LINE
 
 _IN_A_PASSWORD: Final = r"([A-Za-z0-9._~!$&'()*+,;=:-]|%[0-9A-Fa-f]{2})*"  # RFC 3986, userinfo
 _OF_COMPOSE: Final = re.compile(
@@ -85,7 +85,7 @@ def _check_compose_syntax(text: GivenText, known: Collection[str]) -> Iterator[E
     if name in known:
         cause = f"refers to {name} as Compose does, but nothing expands that, so it stays literal"
         fix = f"write $({name}) in a service's `environment`, or write the whole value"
-        yield Error(text.place, cause, fix)
+        yield Error(text.place, cause, advise(fix))
     elif _is_meant_for_compose(text, name):
         # The name is not printed, because the value may be a password after all.
         cause = (
@@ -97,7 +97,7 @@ def _check_compose_syntax(text: GivenText, known: Collection[str]) -> Iterator[E
                 "write the value itself. For a secret, list it in `secrets`, and write $(NAME)",
                 "If the application expands the reference itself, double its $, as in $${NAME}",
             ]
-        yield Error(text.place, cause, NEXT_LINE.join(steps))
+        yield Error(text.place, cause, advise(*steps))
 
 
 def _is_meant_for_compose(text: GivenText, name: str) -> bool:
@@ -124,7 +124,9 @@ def _check_double_dollars(text: GivenText) -> Iterator[Error]:
     if text.kind not in ("command", "healthcheck"):
         return
     if re.search(r"\$\$(?![\w({$])", text.value.replace("$$$$", " ")):
-        yield Error(text.place, "has $$, which Kubernetes turns into $", "write $$$$ to get $$")
+        yield Error(
+            text.place, "has $$, which Kubernetes turns into $", advise("write $$$$ to get $$")
+        )
 
 
 def _check_unexpanded_references(text: GivenText, known: Collection[str]) -> Iterator[Error]:
@@ -137,7 +139,7 @@ def _check_unexpanded_references(text: GivenText, known: Collection[str]) -> Ite
     for name in _list_intended_references(text.value, known):
         if name in known or may_be_unknown:
             cause = f"has $({name}), which only a service's `environment` or `command` would expand"
-            yield Error(text.place, cause, _INSTEAD.get(text.kind, _MOVE_IT))
+            yield Error(text.place, cause, advise(_INSTEAD.get(text.kind, _MOVE_IT)))
 
 
 def _check_password_in_url(text: GivenText, settings: Settings) -> Iterator[Error]:
@@ -145,7 +147,7 @@ def _check_password_in_url(text: GivenText, settings: Settings) -> Iterator[Erro
     url = re.search(r"://[^/\s]*:\$\((\w+)\)@", text.value)
     if url and not re.fullmatch(_IN_A_PASSWORD, settings.secret_values.get(url[1], "")):
         cause = f"has $({url[1]}) in a URL, but that password has characters that would break it"
-        yield Error(text.place, cause, "refer to a second secret with it percent-encoded")
+        yield Error(text.place, cause, advise("refer to a second secret with it percent-encoded"))
 
 
 def _list_intended_references(text: str, known: Collection[str]) -> list[str]:
@@ -172,7 +174,7 @@ def _check_unresolved_references(
         if not all(_is_given(name, text, workload) for workload in readers):
             cause = f"has $({name}), but the pods get no such variable, so it would stay literal"
             fix = f"add it to the service's `secrets` or `environment`, or write $$({name})"
-            yield Error(text.place, cause, fix)
+            yield Error(text.place, cause, advise(fix))
 
 
 def _is_given(name: str, text: GivenText, workload: _Workload) -> bool:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from honeydue.advice import advise
 from honeydue.config.changes import Config, leaves, leaves_of_file
 from honeydue.config.loading.messages import QUOTE, locate
 from honeydue.config.loading.yaml_tree import NUMBER, CutOff, Plain, resolve_scalars
@@ -30,30 +31,42 @@ def find_errors(given: Config, spelled: Config) -> Iterator[Error]:
         is_quoted = type(typed) is str and typed == value
         if re.fullmatch(_DATE_OF_GO, str(value)) and not is_quoted:
             cause = "is read as a date, which Pulumi rewrites with a time and a zone"
-            yield Error(place, cause, f"restore the date's own spelling, and {QUOTE}")
+            yield _needs_quotes(place, cause, f"restore the date's own spelling, and {QUOTE}")
         elif isinstance(typed, CutOff) and _is_a_variable(place):
             cause = "ends before its #, which begins a comment"
-            yield Error(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
+            yield _needs_quotes(
+                place, cause, f"{QUOTE}. If it is a comment, add a space after the #"
+            )
         elif isinstance(resolve_scalars(typed), int | float) and _is_a_variable(place):
-            yield Error(place, _NO_STRING, f"check that it is the value you meant, and {QUOTE}")
+            yield _needs_quotes(
+                place, _NO_STRING, f"check that it is the value you meant, and {QUOTE}"
+            )
         elif isinstance(typed, str) and typed != as_text(value) and _is_text(place):
             yield from _compare_with_typed(place, typed, value)
 
 
 def _compare_with_typed(place: Place, typed: str, value: object) -> Iterator[Error]:
     if typed[:1].isspace() and typed.split() == str(value).split():
-        yield Error(place, "begins with an empty line, which Pulumi drops", "delete that line")
+        yield Error(
+            place, "begins with an empty line, which Pulumi drops", advise("delete that line")
+        )
     elif not isinstance(typed, Plain):
         return
     elif value is None and typed.startswith("#"):
         cause = "is read as nothing, because # begins a comment"
-        yield Error(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
+        yield _needs_quotes(place, cause, f"{QUOTE}. If it is a comment, add a space after the #")
     elif value is None and _is_an_item(place) and place[0] != "secrets":
-        yield Error(place, "is read as nothing", f"delete it, or {QUOTE}")
+        yield _needs_quotes(place, "is read as nothing", f"delete it, or {QUOTE}")
     elif typed.startswith("!"):
-        yield Error(place, "begins with !, so YAML reads its first word as a tag", QUOTE)
+        yield _needs_quotes(place, "begins with !, so YAML reads its first word as a tag", QUOTE)
     elif re.fullmatch(_MAY_CHANGE, typed) and (not isinstance(value, str) or value.isdigit()):
-        yield Error(place, "is read as a number or a boolean, which changes its spelling", QUOTE)
+        yield _needs_quotes(
+            place, "is read as a number or a boolean, which changes its spelling", QUOTE
+        )
+
+
+def _needs_quotes(place: Place, cause: str, fix: str) -> Error:
+    return Error(place, cause, advise(fix), needs_quotes=True)
 
 
 def _is_a_variable(place: Place) -> bool:

@@ -22,7 +22,7 @@ from honeydue.clients.kubernetes.objects import (
     name_of,
     node_of,
 )
-from honeydue.errors import FIX, OpsError
+from honeydue.errors import OpsError
 from honeydue.ops.cluster.restarting import restart_service
 from honeydue.ops.pulumi.stack import Stack
 from honeydue.ops.terminal import say_wrapped, warn
@@ -52,12 +52,12 @@ def spread_pods(stack: Stack) -> None:
         problem, restart = f"the pods of {name} have crowded together", suggest.ops("restart", name)
         if history.unfinished or history.switch:
             fix = f"once {suggest.ops('status')} reports no problem: {restart}"
-            warn(f"{problem}, and were not restarted beside an unfinished change{FIX}{fix}")
+            warn(f"{problem}, and were not restarted beside an unfinished change", fix)
             continue
         try:
             restart_service(stack, name)
         except OpsError as error:
-            warn(f"{problem}, and their restart failed: {error.what}{FIX}{suggest.ops('status')}")
+            warn(f"{problem}, and their restart failed: {error.what}", suggest.ops("status"))
         else:
             say_wrapped(f"Restarted {name}, to spread its pods over the nodes again.")
 

@@ -6,7 +6,7 @@ services would start, so those two need the operator's consent.
 
 from collections.abc import Sequence
 
-from honeydue.advice import Step
+from honeydue.advice import rerun
 from honeydue.config import changes
 from honeydue.errors import OpsError
 from honeydue.ops.pulumi.stack import Stack
@@ -46,4 +46,4 @@ def require_no_others(stack: Stack, plan: Plan, shown: Sequence[Danger]) -> None
     stack.settings.clear_outdated_cache()
     if added := [danger for danger in find_dangers(stack, plan) if danger not in shown]:
         file = stack.settings.file.name
-        raise build_refusal(added, Step(f"{file} has changed meanwhile, so rerun the command"))
+        raise build_refusal(added, rerun(f"{file} has changed meanwhile, so"))

@@ -11,6 +11,7 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 from uv import find_uv_bin
 
+from honeydue.advice import rerun
 from honeydue.errors import OpsError
 from honeydue.local import installation, processes, uv_project
 
@@ -46,8 +47,8 @@ def create(folder: Path) -> None:
     variables = {"UV_PROJECT": ".", "UV_PROJECT_ENVIRONMENT": ".venv"}  # not the shell's
     with processes.started(find_uv_bin(), *add, variables=variables, cwd=folder) as uv:
         if uv.wait():
-            fix = "rerun the command. A private Git URL needs SSH or a credential helper"
-            raise OpsError("uv could not install the project, for the reason above", fix)
+            again = rerun(how=". A private Git URL needs SSH or a credential helper")
+            raise OpsError("uv could not install the project, for the reason above", again)
     print("Wrote the project. Describe your services in its Pulumi.prod.yaml, then run:")
     print(f"    cd {name} && git init && source .venv/bin/activate")
     if os.environ.get("UV_PROJECT_ENVIRONMENT"):  # A later `uv sync` would not reach .venv.

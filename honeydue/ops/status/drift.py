@@ -22,7 +22,7 @@ def check_stopped_services(readings: Readings) -> Iterator[Line]:
     for deployment in filter(in_app_namespace, readings.objects.deployments):
         problem = find_stopped_service(deployment.to_dict())
         if problem and problem.about not in explained:
-            yield replace(problem, fix="", kind=Kind.DRIFT)
+            yield replace(problem, fix=(), kind=Kind.DRIFT)
 
 
 def _drifts_to_report(readings: Readings) -> list[Drift]:

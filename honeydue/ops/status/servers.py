@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from honeydue import suggest
+from honeydue.advice import advise
 from honeydue.clients.kubernetes.nodes import Node
 from honeydue.clients.kubernetes.objects import in_app_namespace, is_true, name_of, node_of
 from honeydue.clients.pulumi.state import Type
@@ -47,7 +48,13 @@ def _explain_unreachable_cluster(readings: Readings, error: OpsError) -> Finding
         cause = f"the firewall does not allow this machine ({address})"
         fix = suggest.ops("allow-ip")
     return Finding(
-        "the cluster", "no response", cause, fix, message=error.what, unknown=True, kind=Kind.ACCESS
+        "the cluster",
+        "no response",
+        cause,
+        advise(fix),
+        message=error.what,
+        unknown=True,
+        kind=Kind.ACCESS,
     )
 
 
@@ -76,7 +83,7 @@ def check_maintenance(readings: Readings) -> Iterator[Line]:
     if plan and not readings.is_in_maintenance:
         cause = f"it started {format_time_ago(plan.began)} and has not finished"
         fix = suggest.ops(f"nodes {plan.command}")
-        yield Finding(f"`nodes {plan.command}`", "unfinished", cause, fix, kind=Kind.NODE)
+        yield Finding(f"`nodes {plan.command}`", "unfinished", cause, advise(fix), kind=Kind.NODE)
 
 
 def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
@@ -88,7 +95,7 @@ def check_cordoned_nodes(readings: Readings) -> Iterator[Line]:
         elif node.cordoned and not node.problem and node.name not in in_maintenance:
             fix = suggest.kubectl(f"uncordon {node.name}", namespace="")
             cause = "no new pods will be scheduled on it"
-            yield warning_about(node.name, "cordoned", cause, fix)
+            yield warning_about(node.name, "cordoned", cause, advise(fix))
 
 
 def _report_drained_node(readings: Readings, node: Node) -> Finding:
@@ -98,7 +105,9 @@ def _report_drained_node(readings: Readings, node: Node) -> Finding:
     if not (node.ready and has_pods):
         return warn_of_drained_node(node.name)
     cause = "it is cordoned and out of DNS, but still runs pods, so do not power it off yet"
-    return warning_about(node.name, "partly drained", cause, suggest.ops("nodes drain", node.name))
+    return warning_about(
+        node.name, "partly drained", cause, advise(suggest.ops("nodes drain", node.name))
+    )
 
 
 def check_warnings_and_expiries(readings: Readings) -> list[Finding]:
@@ -131,4 +140,4 @@ def check_traefik(readings: Readings) -> Iterator[Line]:
                 "during each restart"
             )
             fix = suggest.ops("nodes upgrade")
-            yield warning_about("Traefik", "old settings", cause, fix)
+            yield warning_about("Traefik", "old settings", cause, advise(fix))

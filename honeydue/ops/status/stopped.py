@@ -1,10 +1,9 @@
 """Reports a site that its settings keep stopped, with the fix that starts it again."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from honeydue import suggest
-from honeydue.advice import Advice, Step
+from honeydue.advice import Fix, Step, advise, choices
 from honeydue.config import changes
 from honeydue.config.changes import SERVICES, STOPPED, Config
 from honeydue.config.loading.parsing import read_services
@@ -36,20 +35,19 @@ def check(readings: Readings) -> Iterator[Line]:
         about, cause = ", ".join(public), "the settings have `replicas: 0`"
     edits += [_command_to_start(stack.name, name, configs) for name in to_start]
     stopped = [name for name, service in services.items() if service.is_stopped]
-    advice = _advise_starting(history, edits)
+    fix = _advise_starting(history, edits)
     if others := [name for name in stopped if name not in to_start]:
-        advice = replace(advice, steps=[*advice.steps, _name_the_others(others)])
+        fix = advise(fix, _name_the_others(others))
     cause += ", and without pods users get error 503"
-    fix = advice.render()
     yield warning_about(about, "stopped", cause, fix, kind=Kind.STOPPED)
 
 
-def _advise_starting(history: History, edits: Sequence[str]) -> Advice:
+def _advise_starting(history: History, edits: Sequence[str]) -> Fix:
     """Advise these edits of the stack file and a deploy, and other code if a start has failed."""
     start = " && ".join([*edits, suggest.ops("deploy --settings-only")])
     worked = find_code_before_a_failed_start(history)
     if not worked:
-        return Advice([Step("to start it", start)])
+        return advise(Step("to start it", start))
     rollback = suggest.ops(f"rollback {worked.number}", code_only=True)
     fixed = " && ".join([*edits, suggest.ops("deploy")])
     steps = [
@@ -57,7 +55,7 @@ def _advise_starting(history: History, edits: Sequence[str]) -> Advice:
         Step("to start a fix, commit it, then", fixed),
         Step("if its code was not why the last start failed", start),
     ]
-    return Advice(steps, is_decision=True)
+    return choices(steps)
 
 
 def _services_as_written(stack: str, config: Config) -> Services:

@@ -6,9 +6,10 @@ from typing import Any, Final, NamedTuple
 from hcloud.server_types import ServerType
 
 from honeydue import suggest
+from honeydue.advice import Fix, advise, rerun
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.config.models.cluster import ZONES, ClusterSettings
-from honeydue.errors import NEXT_LINE, NodeError, OpsError
+from honeydue.errors import NodeError, OpsError
 
 CORES: Final = 4
 MEMORY_GB: Final = 8
@@ -68,7 +69,7 @@ def find_sold_out(
 
 def advise_ordering_another(
     cluster: ClusterSettings, names: Collection[str], types: Sequence[ServerType], *, listed: bool
-) -> str:
+) -> Fix:
     """Return a fix that lists the alternatives to one order, with the commands that select them.
 
     `listed` is False if the stack file relies on the default nodes. Pulumi can set a field only in
@@ -101,13 +102,13 @@ def advise_ordering_another(
         lines.append(f"{offer.placement} ({about}): {' && '.join(commands)}")
     sold_in = sorted({placement.location for placement in read_availability(types)})
     if not lines and wanted.location not in sold_in:
-        return (
+        return advise(
             f"Hetzner sells no server type in {wanted.location}, so choose another location for "
             f"honeydue:cluster.location, and for any node that has its own: {', '.join(sold_in)}"
         )
     if not lines:
-        return "Hetzner lists no alternative now. If the order fails, rerun the command later"
-    return NEXT_LINE.join(["to order another, set one of these, and rerun the command:", *lines])
+        return advise(rerun("Hetzner lists no alternative now. If the order fails,", "later"))
+    return advise(rerun("to order another, set one of these, and", ":"), *lines)
 
 
 def read_availability(types: Sequence[ServerType]) -> dict[Placement, bool]:

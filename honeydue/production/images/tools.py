@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
+from honeydue.advice import Part
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.errors import OpsError
 from honeydue.local import processes
@@ -23,7 +24,7 @@ WIDTH: Final = 300
 class BuildError(OpsError):
     """A failed build. The message has the cause, the tool's last output lines and the fix."""
 
-    def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
+    def __init__(self, cause: str, fix: Part, output: str = "", *, tool: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-LINES:]
         super().__init__("\n  ".join([cause, *(f"| {shorten_line(line)}" for line in lines)]), fix)
         self.output = output

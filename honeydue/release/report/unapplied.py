@@ -1,6 +1,7 @@
 """Reports the operator's own resources that wait for `pulumi up`, in status and a rebuild."""
 
 from honeydue import suggest
+from honeydue.advice import advise
 from honeydue.clients.kubernetes.log_lines import sanitize
 from honeydue.clients.pulumi.state import State
 from honeydue.config import changes
@@ -22,4 +23,4 @@ def warn_of_own_resources(state: State, history: History, file: changes.Config) 
     if changes.difference(release_of(history.config), release_of(file)):
         cause += ". Applying them would also deploy the changes in the stack file"
         fix = f"to review the changes: {suggest.pulumi('preview')}"
-    return warning_about("your own resources", "not applied", cause, fix)
+    return warning_about("your own resources", "not applied", cause, advise(fix))

@@ -11,6 +11,7 @@ import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
+from honeydue.advice import format_fix
 from honeydue.clients.registry import Credentials, RegistryError, find_pull_failure, has_permission
 from honeydue.config.operation import Rebuild
 from honeydue.errors import OpsError
@@ -129,7 +130,7 @@ def test_a_mistyped_token_is_refused_before_any_change(
     with pytest.raises(OpsError, match="rejects") as error:
         rerun(monkeypatch, MISTYPED[setting], state=run().resources, outputs=note)
 
-    assert error.value.fix.endswith(f"config set --secret --path {setting}")
+    assert format_fix(error.value.fix).endswith(f"config set --secret --path {setting}")
     assert "a-mistyped-token" not in str(error.value)
     assert not declared
 

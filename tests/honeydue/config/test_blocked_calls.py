@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.config.changes import short_name
 from tests.support.sample import FOREIGN, Change, both, config, env, problems, with_service
 
@@ -59,7 +60,7 @@ def test_a_text_that_needs_no_connection_to_another_service_passes(change: Chang
 def test_a_shared_variable_needs_only_one_of_its_services_to_call() -> None:
     shared = both(PDF, env("PDF_URL", "http://pdf:3000"))
     (problem,) = problems(shared, with_service("admin", calls=["pdf"]))
-    assert "api, worker" in problem.fix
+    assert "api, worker" in format_fix(problem.fix)
     assert not problems(shared, with_service("worker", calls=["redis", "pdf"]))
     assert not problems(shared, with_service("pdf", secrets="all")), "it may be its own address"
 
@@ -70,7 +71,7 @@ def test_a_migration_needs_calls_only_for_its_own_addresses() -> None:
 
     job = {"command": ["seed", "http://pdf"], "calls": []}
     (problem,) = problems(api, with_service("api", preDeploy=job))
-    assert "honeydue:services.api.preDeploy.calls" in problem.fix
+    assert "honeydue:services.api.preDeploy.calls" in format_fix(problem.fix)
 
 
 def test_the_printed_commands_add_each_service_once() -> None:
@@ -78,7 +79,7 @@ def test_the_printed_commands_add_each_service_once() -> None:
     worker = both(PDF, with_service("worker", environment=urls))
     calls = {0: "redis"}
     for problem in problems(worker):
-        *_, path, name = shlex.split(problem.fix)
+        *_, path, name = shlex.split(format_fix(problem.fix))
         assert short_name(path).startswith("services.worker.calls[")
         index = int(path[-2])
         assert index <= len(calls), "Pulumi refuses a gap in a list"

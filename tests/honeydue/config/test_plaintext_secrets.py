@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.config import changes
 from honeydue.config.loading.parsing import find_encryption_errors
 from honeydue.ops.setup.plaintext import plain_names
@@ -89,7 +90,7 @@ def test_a_plaintext_secret_is_refused_and_never_shown(name: str, text: str) -> 
     }.items():
         found = problems(config(path, given) if given else env(name, text))
         assert [problem.setting.rpartition(".")[2] for problem in found] == [name]
-        assert "config set -s prod --secret --path honeydue:secrets." in found[0].fix
+        assert "config set -s prod --secret --path honeydue:secrets." in format_fix(found[0].fix)
         assert text not in str(found[0])
     for path, new in {
         f"honeydue:environment.{name}": text,
@@ -126,8 +127,8 @@ def test_a_public_variable_and_a_reference_pass() -> None:
 def test_a_secret_in_a_command_or_a_file_is_refused(fields: dict[str, object]) -> None:
     (problem,) = problems(with_service("api", **fields))
     assert "plaintext" in problem.cause
-    assert ("Traefik" in problem.fix) == ("middlewares" in fields)
-    *_, path, entry = shlex.split(problem.fix.splitlines()[-1])
+    assert ("Traefik" in format_fix(problem.fix)) == ("middlewares" in fields)
+    *_, path, entry = shlex.split(format_fix(problem.fix).splitlines()[-1])
     assert path == "honeydue:public[0]"
     assert not problems(with_service("api", **fields), config("public", [entry]))
     assert problems(with_service("api", **fields), config("public", ["services.admin", "OTHER"]))
@@ -182,15 +183,15 @@ def test_the_secret_for_a_services_value_begins_with_the_services_name(
     """Under the variable's own name, every service with `secrets: all` would read it as its own."""
     service = with_service("my-app", **{"image": FOREIGN, **fields})
     (problem,) = problems(service)
-    assert f"--secret --path honeydue:secrets.{name} " in problem.fix
+    assert f"--secret --path honeydue:secrets.{name} " in format_fix(problem.fix)
     (problem,) = problems(service, config(f"secrets.{name}", "in use"))
-    assert f"--secret --path honeydue:secrets.{name}_2 " in problem.fix
+    assert f"--secret --path honeydue:secrets.{name}_2 " in format_fix(problem.fix)
 
 
 @pytest.mark.parametrize("change", [with_file(KEY * 2), with_service("admin", command=[LONG])])
 def test_a_fix_without_a_command_asks_for_the_services_name_too(change: Change) -> None:
     (problem,) = problems(change)
-    assert "a name that begins with ADMIN_" in problem.fix
+    assert "a name that begins with ADMIN_" in format_fix(problem.fix)
 
 
 @pytest.mark.parametrize("name", ["MAIL_TOKEN", "SECRET_KEY"])
@@ -200,7 +201,7 @@ def test_the_fixes_give_each_service_its_value_and_overwrite_no_secret(name: str
     listed = {}
     for problem in problems(*edits):
         _, service, _, variable = problem.setting.split(".")
-        for words in map(shlex.split, problem.fix.splitlines()[0].split(" && ")):
+        for words in map(shlex.split, format_fix(problem.fix).splitlines()[0].split(" && ")):
             # Otherwise Pulumi refuses a value that looks random, and any two of these options.
             assert {"--secret", "--plaintext", "--type"} & {*words} in (
                 {"--secret"},
@@ -229,7 +230,9 @@ def test_the_fixes_give_each_service_its_value_and_overwrite_no_secret(name: str
 def test_a_password_that_would_break_its_url_is_refused(password: str, is_refused: bool) -> None:
     url = with_service("api", environment={"QUEUE": "amqp://app:$(MQ)@mq/"})
     found = problems(url, config("secrets.MQ", password))
-    assert ["percent-encoded" in problem.fix for problem in found] == [True] * is_refused
+    assert ["percent-encoded" in format_fix(problem.fix) for problem in found] == [
+        True
+    ] * is_refused
     assert password not in str(found)
 
 
@@ -305,7 +308,7 @@ def test_a_reference_that_resolves_passes(change: Change) -> None:
 )
 def test_a_reference_in_composes_spelling_is_refused(path: str, text: str) -> None:
     (problem,) = problems(config(f"{path}.SESSION_SECRET", text))
-    assert "write $(SECRET_KEY)" in problem.fix
+    assert "write $(SECRET_KEY)" in format_fix(problem.fix)
 
 
 @pytest.mark.parametrize("text", ["${OTHER_KEY}", "$OTHER_KEY", "${OTHER_KEY:?}", "${other_key}"])
@@ -320,7 +323,7 @@ def test_composes_reference_to_an_unknown_name_is_refused(path: str, text: str) 
 
 def test_an_unknown_name_is_refused_in_any_variable_until_it_is_escaped() -> None:
     (problem,) = problems(with_service("admin", environment={"SITE": "${PUBLIC_URL:-/}"}))
-    assert "as in $${NAME}" in problem.fix
+    assert "as in $${NAME}" in format_fix(problem.fix)
     assert not problems(with_service("admin", environment={"SITE": "$${PUBLIC_URL:-/}"}))
 
 
@@ -344,7 +347,7 @@ def test_a_password_a_template_or_a_command_may_resemble_composes_reference(chan
 @pytest.mark.parametrize("field", ["command", "entrypoint", "preDeploy"])
 def test_dollars_that_kubernetes_would_halve_are_refused(field: str) -> None:
     (problem,) = problems(with_service("api", **{field: ["psql", "-c", "DO $$BEGIN END$$;"]}))
-    assert "$$$$" in problem.fix
+    assert "$$$$" in format_fix(problem.fix)
 
 
 def test_an_imported_reference_becomes_a_secret_because_that_stays_literal() -> None:
@@ -354,7 +357,7 @@ def test_an_imported_reference_becomes_a_secret_because_that_stays_literal() -> 
 @pytest.mark.parametrize("path", ["alerts", "database.backups"])
 def test_alerts_and_backups_need_an_explicit_choice(path: str) -> None:
     (problem,) = problems(config(path, GONE))
-    assert f"honeydue:{path} false" in problem.fix
+    assert f"honeydue:{path} false" in format_fix(problem.fix)
     assert not problems(config(path, False))
 
 
@@ -367,4 +370,4 @@ def test_git_ignores_keys_and_env_files(file: str) -> None:
 def test_a_services_encrypted_variable_must_move_under_the_services_name() -> None:
     web = {"environment": {"DATABASE_URL": {"secure": "v1:a"}}}
     (error,) = find_encryption_errors({"honeydue:services": {"web": web}})
-    assert "a name that begins with WEB_" in error.fix
+    assert "a name that begins with WEB_" in format_fix(error.fix)

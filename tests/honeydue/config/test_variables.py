@@ -9,6 +9,7 @@ from typing import Final
 import pytest
 import yaml
 
+from honeydue.advice import format_fix
 from honeydue.config.loading import stack_file
 from honeydue.config.loading.messages import SettingsError
 from honeydue.config.loading.parsing import parse
@@ -105,7 +106,9 @@ def test_a_name_in_both_sections_is_refused_unless_the_release_is_a_stored_one()
     twice = both(env("TOKEN_EXPIRY_DAYS", 30), config("secrets.TOKEN_EXPIRY_DAYS", "planted"))
     (problem,) = problems(twice)
     for section in ("environment", "secrets"):
-        assert f"config rm -s prod --path honeydue:{section}.TOKEN_EXPIRY_DAYS" in problem.fix
+        assert f"config rm -s prod --path honeydue:{section}.TOKEN_EXPIRY_DAYS" in format_fix(
+            problem.fix
+        )
     assert "planted" not in str(problem)
     assert settings(twice)
 
@@ -188,10 +191,19 @@ def test_a_secret_named_secure_is_refused_and_hides_no_neighbour() -> None:
 
 
 def test_a_misspelled_key_of_the_move_is_refused_unless_the_config_is_a_stored_one() -> None:
-    move = config("move", {"kubeconfig": "old.yaml", "sssl": "full", "users": "old", "workers": {}})
+    move = config("move", {"kubeconfig": "old.yaml", "sssl": "full"})
     (problem,) = problems(move)
-    assert (problem.setting, problem.fix[:17]) == ("honeydue:move.sssl", "did you mean ssl?")
+    assert (problem.setting, format_fix(problem.fix)[:17]) == (
+        "honeydue:move.sssl",
+        "did you mean ssl?",
+    )
     assert settings(move)
+
+
+def test_a_key_of_the_move_that_3_6_wrote_is_only_a_warning_once_it_is_deployed() -> None:
+    given = changed(config("move", {"kubeconfig": "old.yaml", "users": "old"}))
+    (warning,) = parse("prod", given, written={}, spelled={}, in_use=[given]).warnings
+    assert warning.place == ("move", "users")
 
 
 def test_only_honeydue_needs_all_of_its_b2_variables() -> None:
@@ -236,7 +248,9 @@ def test_a_number_in_a_merged_map_needs_quotes_too(tmp_path: Path) -> None:
 def test_a_placeholder_is_refused_unless_the_release_is_a_stored_one(path: str, text: str) -> None:
     (problem,) = problems(config(path, text))
     assert (problem.setting, problem.cause) == (f"honeydue:{path}", "is still a placeholder")
-    assert ("--type string" in problem.fix) != ("--secret" in problem.fix), "both keep the text"
+    assert ("--type string" in format_fix(problem.fix)) != (
+        "--secret" in format_fix(problem.fix)
+    ), "both keep the text"
     assert settings(config(path, text))
 
 

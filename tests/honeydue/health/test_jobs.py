@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.health.findings import Finding
 from honeydue.health.jobs import job_problem
@@ -95,7 +96,7 @@ def test_a_failed_restore_test_warns_until_the_command_that_it_names_has_succeed
     problem = problem_with()
     assert problem
     assert (problem.symptom, problem.critical) == (symptom, False)
-    assert problem.fix.endswith("ops database verify")
+    assert format_fix(problem.fix).endswith("ops database verify")
     assert problem_with(run_by_ops(name, 3, "Complete"))
     assert problem_with(run_by_ops(name, 1, "Failed"))
     assert problem_with(run_by_ops("database-verify-other", 1, "Complete"))

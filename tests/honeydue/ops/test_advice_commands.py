@@ -50,8 +50,8 @@ def test_commands_specify_any_other_stack_however_it_was_selected() -> None:
     assert suggest.pulumi("up") == "pulumi up"
 
 
-@pytest.mark.parametrize("fix", ["", "ops rollback\n       or rerun the deploy to resume it"])
-def test_an_update_error_recovers_the_programs_fix(fix: str) -> None:
-    raised = OpsError("api crashed\n  | panic", fix)
+@pytest.mark.parametrize("fix", [[], ["ops rollback", "or rerun the deploy to resume it"]])
+def test_an_update_error_recovers_the_programs_fix(fix: list[str]) -> None:
+    raised = OpsError("api crashed\n  | panic", *fix)
     error = UpdateError([("", str(raised))])
     assert (error.what, error.fix) == (raised.what, raised.fix)

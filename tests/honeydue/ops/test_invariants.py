@@ -18,7 +18,7 @@ import hypothesis
 import pytest
 from hypothesis import strategies
 
-from honeydue.advice import Advice, Step
+from honeydue.advice import Fix, Step, advise, format_fix
 from honeydue.health.findings import Kind
 from honeydue.release.report.next_steps import WAIT_FOR_HETZNER, Track
 from honeydue.release.report.summary import summarize
@@ -234,22 +234,23 @@ def follow_advice(start: Checked) -> None:
     for _ in range(6):
         tracks = world.tracks()
         check_tracks(world, tracks)
-        possible = [track.advice for track in tracks if track.cause.fix != WAIT_FOR_HETZNER]
+        possible = [track.advice for track in tracks if track.cause.fix != advise(WAIT_FOR_HETZNER)]
         if world.is_hetzner_down and not (possible and world.has_servers):
             world.is_hetzner_down = False  # The operator has nothing to do but wait.
             continue
-        advice = possible[0] if possible else Advice()
+        advice = possible[0] if possible else ()
         check_data_loss(world, advice)
-        if not advice.steps:
+        if not advice:
             assert not world.dead_node, "35: healthy"
             assert not [*world.pod_findings(), *world.production.drifts, *world.tried], (
                 "35: healthy"
             )
             return
-        if advice.is_decision or " logs " in advice.steps[0].command:
+        first = advice[0]
+        if first.is_choice or " logs " in first.command:
             check_decision(world, advice)
             return
-        if not take(world, advice.steps[0]):
+        if not take(world, Step("", first.command or str(first))):
             return
     pytest.fail(f"35: the advice does not end: {world.tracks()}")
 
@@ -258,8 +259,8 @@ def check_tracks(world: Checked, tracks: Sequence[Track]) -> None:
     if world.has_servers and any(world.pod_findings()):
         assert tracks[-1].cause.kind > Kind.NODE, "37: a node hides the release"
     if world.is_rebuilding and not world.is_hetzner_down:
-        steps = tracks[0].advice.steps
-        assert any("ops rebuild" in step.command for step in steps), "21: it is resumed"
+        steps = tracks[0].advice
+        assert any("ops rebuild" in str(step) for step in steps), "21: it is resumed"
 
 
 def take(world: Checked, step: Step) -> bool:
@@ -303,10 +304,10 @@ def check_refusal(step: Step, result: Result) -> None:
     assert "--allow-danger" in fix, f"35: `{step.command}` says how to proceed:\n{result.text}"
 
 
-def check_decision(world: Checked, advice: Advice) -> None:
+def check_decision(world: Checked, advice: Fix) -> None:
     """A decision has a reason, and each of its complete commands runs or says how to proceed."""
-    is_unexplained = not advice.is_decision and list(world.pod_findings())
-    is_from_the_file = world.is_rebuilding and "--from-file" in advice.render()
+    is_unexplained = not advice[0].is_choice and list(world.pod_findings())
+    is_from_the_file = world.is_rebuilding and "--from-file" in format_fix(advice)
     has_met_a_manual_change = any(run.reverted for run in world.history.unfinished)
     reasons = (
         world.has_failed_to_redeploy,
@@ -315,7 +316,7 @@ def check_decision(world: Checked, advice: Advice) -> None:
         has_met_a_manual_change,
     )
     assert any(reasons), f"35: no reason for {advice}"
-    for step in advice.steps:
+    for step in advice:
         assert step.purpose, "each step says its purpose"
         is_simulated = not re.search("ops (logs|database|releases)", step.command)
         if step.command and is_simulated and not step.purpose.endswith("then"):
@@ -325,11 +326,11 @@ def check_decision(world: Checked, advice: Advice) -> None:
                 check_refusal(step, result)
 
 
-def check_data_loss(world: Checked, advice: Advice) -> None:
-    losing = [step for step in advice.steps if "ops database" in step.command]
+def check_data_loss(world: Checked, advice: Fix) -> None:
+    losing = [step for step in advice if "ops database" in step.command]
     if not losing:
         return
-    assert advice.steps[0] not in losing, "36: it is never first"
+    assert advice[0] not in losing, "36: it is never first"
     assert world.has_failed_to_redeploy, "36: a redeploy has failed"
 
 

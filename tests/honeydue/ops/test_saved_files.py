@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from honeydue.advice import Step, advise
 from honeydue.config.loading.messages import QUOTE, InvalidSetting, SettingsError
 from honeydue.config.loading.parsing import parse
 from honeydue.config.models.service_parts import Build
@@ -164,8 +165,12 @@ def test_an_accepted_vulnerability_is_validated(tmp_path: Path, entry: str, caus
 def test_no_fix_rewrites_the_file_while_a_value_needs_quotes():
     """`pulumi config set` would turn `True` into `true`, and so hide that mistake."""
     problems = [
-        InvalidSetting("honeydue:dns.zoneId", "is required", "pulumi config set honeydue:dns"),
-        InvalidSetting("honeydue:environment.USE_TLS", "is read as a boolean", QUOTE),
+        InvalidSetting(
+            "honeydue:dns.zoneId", "is required", (Step("", "pulumi config set honeydue:dns"),)
+        ),
+        InvalidSetting(
+            "honeydue:environment.USE_TLS", "is read as a boolean", advise(QUOTE), needs_quotes=True
+        ),
     ]
     text = str(SettingsError("prod", problems))
     assert text.index("USE_TLS") < text.index("zoneId")

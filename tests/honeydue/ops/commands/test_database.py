@@ -19,6 +19,7 @@ import httpx2
 import pytest
 from lightkube.resources.batch_v1 import CronJob
 
+from honeydue.advice import format_fix
 from honeydue.config.models.database import DatabaseBackups
 from honeydue.errors import OpsError
 from honeydue.ops import cli
@@ -64,7 +65,7 @@ class Bucket:
         created = (datetime.now(UTC) - timedelta(days=days)).isoformat()
         jobs = [{"urn": "urn:pulumi:prod::honeydue::CronJob::database-backup", "created": created}]
         _, findings = backups.check(self.stack, jobs, History())
-        return {finding.title: finding.fix for finding in findings}
+        return {finding.title: format_fix(finding.fix) for finding in findings}
 
 
 @pytest.fixture
@@ -101,7 +102,9 @@ def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
     bucket.stack.settings.backups = another
     with pytest.raises(OpsError, match=r"^wrong password for .* honeydue-prod") as error:
         bucket.findings(days=30)
-    assert error.value.fix.endswith("--secret --path honeydue:database.backups.password")
+    assert format_fix(error.value.fix).endswith(
+        "--secret --path honeydue:database.backups.password"
+    )
 
 
 def test_status_does_not_wait_for_an_unreachable_bucket(

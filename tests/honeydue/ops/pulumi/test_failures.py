@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.ops.pulumi.failures import explain
 
 
@@ -14,4 +15,4 @@ def test_a_local_state_that_a_failed_write_has_cut_off_is_pointed_to_its_copy(ca
     error = explain(
         "organization/honeydue/prod", f"error: failed to load checkpoint: place 1: {cause}"
     )
-    assert "prod.json.bak" in error.fix
+    assert "prod.json.bak" in format_fix(error.fix)

@@ -14,6 +14,7 @@ from typing import Any, cast
 import pytest
 import yaml
 
+from honeydue.advice import format_fix
 from honeydue.config import changes
 from honeydue.config.loading import limits, spelling, stack_file
 from honeydue.config.loading.messages import SettingsError
@@ -45,7 +46,7 @@ def refused(production: Production) -> dict[str, str]:
     """Return the fix for each setting that is refused for its spelling."""
     with pytest.raises(SettingsError) as caught:  # Most settings are missing too.
         stack_file.validate("test", (s := production.stack.settings).decrypted(), s.file)
-    fixes = {problem.setting: problem.fix for problem in caught.value.problems}
+    fixes = {problem.setting: format_fix(problem.fix) for problem in caught.value.problems}
     assert "put it in quotes" in next(iter(fixes.values())), "before any `pulumi config set`"
     return {setting: fix for setting, fix in fixes.items() if "put it in quotes" in fix}
 
@@ -136,7 +137,7 @@ def test_a_misread_value_is_refused_unless_it_is_deployed(prod: FakeProduction, 
     prod.file.write_text(content.replace("aaaaaaa", "bbbbbbb"))
     assert prod.ops("deploy ccccccc --yes") == 0
     (warning,) = prod.stack.settings.checked(program.history.in_use).warnings
-    assert "put it in quotes" in warning.fix
+    assert "put it in quotes" in format_fix(warning.fix)
 
 
 PIECES = (

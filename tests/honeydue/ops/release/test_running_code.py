@@ -12,7 +12,7 @@ from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes.client import TAG_ANNOTATION
 from honeydue.production.application.annotations import CHANGED_BY
-from honeydue.release.planning.dangers import format_choices
+from honeydue.release.planning.dangers import list_choices
 from honeydue.release.report.announcement import preview_summary
 from honeydue.release.report.summary import render
 from tests.support.commits import Repository
@@ -324,7 +324,7 @@ def test_a_stale_stack_file_is_not_offered_a_rollback(
     first = app.head
     program.up({"release": app.commit("Fix tasks", tasks="2")})
     program.edit({"release": first})
-    assert "rollback" not in format_choices(program.plan_of_the_file().dangers)
+    assert "rollback" not in list_choices(program.plan_of_the_file().dangers)
 
 
 def test_code_only_passes_over_changes_of_the_settings(

@@ -20,6 +20,7 @@ from packaging.requirements import Requirement
 from uv import find_uv_bin
 
 from honeydue import __version__
+from honeydue.advice import format_fix
 from honeydue.errors import OpsError
 from honeydue.local import installation
 from honeydue.local.uv_project import find_unsynced
@@ -263,7 +264,9 @@ def test_the_advice_syncs_the_projects_own_virtualenv(
     monkeypatch.chdir(project)
     with pytest.raises(OpsError) as refusal:
         find_project()
-    assert shlex.split(refusal.value.fix)[0] == f"UV_PROJECT_ENVIRONMENT={project}/.venv"
+    assert (
+        shlex.split(format_fix(refusal.value.fix))[0] == f"UV_PROJECT_ENVIRONMENT={project}/.venv"
+    )
     assert "UV_PROJECT_ENVIRONMENT=.venv uv sync --locked" in installation.update_command()
 
 

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from werkzeug.wrappers import Response
 
+from honeydue.advice import format_fix
 from honeydue.clients.kubernetes.client import CLIENT_NAME, FIELD_OWNER, HEARTBEAT, NAME, NAMESPACE
 from honeydue.config.operation import Rebuild
 from honeydue.health.findings import Finding
@@ -480,7 +481,9 @@ def deploy_alerts(prod: FakeProduction) -> None:
 def log_round(
     prod: FakeProduction, minutes_ago: float, *problems: Finding, **undelivered: str
 ) -> None:
-    logged = [[item.about, item.symptom, item.cause, item.fix, False, ""] for item in problems]
+    logged = [
+        [item.about, item.symptom, item.cause, format_fix(item.fix), False, ""] for item in problems
+    ]
     entry = {"time": ago(minutes=minutes_ago), "problems": logged, "undelivered": undelivered}
     prod.cluster.others[f"{HEARTBEAT}/log"] = json.dumps(entry)
 

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.ops.status import health
@@ -27,9 +28,15 @@ def warnings(prod: FakeProduction, about: str) -> list[str]:
         k3s_support=SUPPORTED_UNTIL,
     )
     problems = Monitor(config, prod.cluster.text).problems(datetime.now(UTC))
-    fixes = [problem.fix for problem in problems if problem.about == about and not problem.critical]
+    fixes = [
+        format_fix(problem.fix)
+        for problem in problems
+        if problem.about == about and not problem.critical
+    ]
     findings = [found for found in health.read(prod.stack).findings if found.about == about]
-    assert [(found.fix, found.critical) for found in findings] == [(fix, False) for fix in fixes]
+    assert [(format_fix(found.fix), found.critical) for found in findings] == [
+        (fix, False) for fix in fixes
+    ]
     return fixes
 
 

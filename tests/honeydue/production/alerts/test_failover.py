@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.health.findings import Finding
 from honeydue.health.records import CREATED_BY, node_of_record
 from honeydue.production.alerts.failover import DnsFailover
@@ -99,7 +100,11 @@ def test_a_dead_node_leaves_dns_and_still_raises_the_alert(production: Productio
     production.fail("node-2")
     (problem,) = production.round().values()
     assert production.in_dns == {"node-1", "node-3"}
-    assert (problem.about, problem.critical, problem.fix) == ("node-2", True, "ops rebuild")
+    assert (problem.about, problem.critical, format_fix(problem.fix)) == (
+        "node-2",
+        True,
+        "ops rebuild",
+    )
     assert "has been removed from DNS" in problem.cause
 
 
@@ -121,7 +126,11 @@ def test_a_recovered_node_stays_out_with_a_warning(production: Production) -> No
     production.recover("node-2")
     (problem,) = production.round().values()
     assert production.in_dns == {"node-1", "node-3"}
-    assert (problem.about, problem.critical, problem.fix) == ("node-2", False, "ops repair")
+    assert (problem.about, problem.critical, format_fix(problem.fix)) == (
+        "node-2",
+        False,
+        "ops repair",
+    )
 
 
 def test_dns_is_never_emptied_and_a_second_round_changes_nothing(production: Production) -> None:
@@ -190,7 +199,7 @@ def test_a_revoked_token_warns_before_it_is_needed(production: Production) -> No
     (problem,) = production.round().values()
     assert not problem.critical
     assert "HTTP 403" in problem.cause
-    assert "honeydue:alerts.dnsToken" in problem.fix
+    assert "honeydue:alerts.dnsToken" in format_fix(problem.fix)
 
 
 def test_a_token_that_was_made_read_only_warns_before_it_is_needed(production: Production) -> None:
@@ -204,7 +213,7 @@ def test_a_token_that_was_made_read_only_warns_before_it_is_needed(production: P
 def test_a_failed_rename_leaves_the_manual_remedy_and_is_retried(production: Production) -> None:
     production.fail("node-2")
     production.api.refuse("unavailable", "POST *")
-    assert f"{HOST} → node-2.{HOST}" in production.round()["node-2: down"].fix
+    assert f"{HOST} → node-2.{HOST}" in format_fix(production.round()["node-2: down"].fix)
     production.round()
     assert production.in_dns == {"node-1", "node-3"}
 
@@ -231,7 +240,7 @@ def test_a_drained_node_is_a_warning_even_while_it_is_off(
         change("node-2")
         (problem,) = production.round().values()
         assert (problem.symptom, problem.critical) == ("drained", False)
-        assert problem.fix == "ops nodes restart node-2"
+        assert format_fix(problem.fix) == "ops nodes restart node-2"
         assert production.in_dns == {"node-1", "node-3"}
 
 

@@ -20,6 +20,7 @@ import pytest
 from hypothesis import given, strategies
 from werkzeug.wrappers import Response
 
+from honeydue.advice import format_fix
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health.expiry import k3s_expiry
 from honeydue.health.findings import ANYTHING, Finding
@@ -209,8 +210,8 @@ def test_a_blocked_url_holds_only_its_own_alert() -> None:
 def test_the_alert_for_a_dead_node_lists_the_records_to_rename() -> None:
     config = replace(CONFIG, nodes=["node-1", "node-2"], hosts=["api.test"])
     (problem,) = Monitor(config, World().get).problems(START)
-    assert "api.test → node-2.api.test" in problem.fix
-    assert problem.fix.endswith("ops repair")
+    assert "api.test → node-2.api.test" in format_fix(problem.fix)
+    assert format_fix(problem.fix).endswith("ops repair")
 
 
 def test_an_evicted_standby_is_no_copy_on_another_node() -> None:

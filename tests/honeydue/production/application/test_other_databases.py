@@ -10,6 +10,7 @@ from typing import Final
 import pytest
 import yaml
 
+from honeydue.advice import format_fix
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.production.application.database.jobs import job_credentials, libpq_variables
 from tests.support import sample
@@ -40,7 +41,7 @@ def dsn(url: str = URL, name: str = "DSN") -> sample.Change:
 def test_another_database_must_be_backed_up_or_excluded(url: str) -> None:
     (problem,) = sample.problems(EVERYTHING, dsn(url))
     assert problem.setting == "honeydue:database.others.DSN"
-    assert "--path honeydue:database.others.DSN true" in problem.fix
+    assert "--path honeydue:database.others.DSN true" in format_fix(problem.fix)
     assert "its-password" not in str(problem)
     assert not sample.problems(EVERYTHING, dsn(url), config("database.others", {"DSN": False}))
     assert not sample.problems(dsn(url), config("database.backups", False))
@@ -146,7 +147,7 @@ def test_a_listed_secret_does_not_hide_its_second_database() -> None:
     second = "postgres://hydra:another-password@id.vendor.net/consents"
     file = dsn(f"kratos: {URL}\nhydra: {second}")
     (problem,) = sample.problems(EVERYTHING, file, LISTED)
-    assert "honeydue:database.others.DSN_2 true" in problem.fix
+    assert "honeydue:database.others.DSN_2 true" in format_fix(problem.fix)
     both_listed = config("database.others", {"DSN": True, "DSN_2": True})
     assert not sample.problems(EVERYTHING, file, dsn(second, "DSN_2"), both_listed)
 
@@ -221,7 +222,7 @@ def test_the_printed_commands_make_an_assembled_address_a_listed_secret(secrets:
     assembled = "postgres://kratos:$(POSTGRES_PASSWORD)@id.vendor.net:25060/accounts"
     changes = [EVERYTHING, kratos(environment={"DSN": assembled}, secrets=secrets)]
     (problem,) = sample.problems(*changes)
-    for command in problem.fix.splitlines()[1].split(" && "):
+    for command in format_fix(problem.fix).splitlines()[1].split(" && "):
         words = shlex.split(command)
         path, *value = words[words.index("--path") + 1 :]
         given = yaml.safe_load(value[0]) if value else URL

@@ -10,6 +10,7 @@ import pulumi
 import pytest
 from werkzeug.test import Client
 
+from honeydue.advice import format_fix
 from honeydue.clients.pulumi.state import ROOT
 from honeydue.config.operation import Operation, Rebuild
 from honeydue.errors import OpsError
@@ -69,7 +70,7 @@ def test_a_first_update_beside_a_live_cluster_is_refused_before_any_resource_is_
     ) as error:
         rerun(monkeypatch, operation=operation, outputs=note)
 
-    assert "ops init --from KUBECONFIG" in error.value.fix
+    assert "ops init --from KUBECONFIG" in format_fix(error.value.fix)
     assert not declared
 
 
@@ -88,8 +89,8 @@ def test_the_host_of_another_stack_is_refused(
     full_name = sample.with_service("admin", hosts=["app.myhoneydue.com"])
     with pytest.raises(OpsError, match=owner) as error:
         rerun(monkeypatch, full_name, stack=stack)
-    assert f"Pulumi.{stack}.yaml" in error.value.fix
-    assert "--from" not in error.value.fix
+    assert f"Pulumi.{stack}.yaml" in format_fix(error.value.fix)
+    assert "--from" not in format_fix(error.value.fix)
 
 
 def test_a_host_that_is_added_later_is_refused_too(
@@ -99,7 +100,7 @@ def test_a_host_that_is_added_later_is_refused_too(
     add_record("app")
     with pytest.raises(OpsError, match=r"app\.myhoneydue\.com already points to") as error:
         rerun(monkeypatch, NEW_HOST, state=deployed())
-    assert "--from" not in error.value.fix
+    assert "--from" not in format_fix(error.value.fix)
 
 
 def test_a_host_that_is_added_after_a_move_waits_for_the_next_one(

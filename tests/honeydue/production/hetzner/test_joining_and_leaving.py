@@ -10,6 +10,7 @@ from unittest import mock
 import pulumi
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.clients.hetzner import Hetzner, is_protected
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.clients.pulumi.state import State
@@ -390,7 +391,7 @@ def test_only_this_runs_servers_without_k3s_are_rebooted_and_only_once(
 
     assert [call.args[0].name for call in hetzner.datacenter.reboot.call_args_list] == rebooted
     assert not hetzner.datacenter.rebuild.called
-    assert timeout.value.fix.splitlines()[0].endswith(fix)
+    assert format_fix(timeout.value.fix).splitlines()[0].endswith(fix)
 
 
 # --- leaving ---

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.errors import OpsError
 from honeydue.production.images.checkout import Checkout
 
@@ -23,5 +24,5 @@ def test_an_unknown_commit_is_refused_with_a_fetch_that_finds_it(tmp_path: Path)
     for unknown in ("mian", first):
         with pytest.raises(OpsError, match="has no commit") as refusal:
             checkout.short(unknown)
-    subprocess.run(refusal.value.fix, shell=True, check=True)
+    subprocess.run(format_fix(refusal.value.fix), shell=True, check=True)
     assert checkout.short(first) == first

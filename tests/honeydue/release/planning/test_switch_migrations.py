@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from honeydue.advice import format_fix
 from honeydue.config.operation import Deploy, Rebuild
 from honeydue.errors import OpsError
 from honeydue.release.history.switch import Progress, Switch
@@ -31,7 +32,7 @@ def test_a_rebuild_from_the_file_is_refused_only_if_a_migration_is_due() -> None
     production = with_switch(after({}), Switch(restored="old", revision=1))
     with pytest.raises(OpsError, match="migration") as error:
         production.plan_for(Rebuild(from_file=True), NEWER)
-    assert error.value.fix.endswith("ops rebuild")
+    assert format_fix(error.value.fix).endswith("ops rebuild")
 
     assert production.plan_for(Rebuild(), NEWER).release.commit == "aaaaaaa"
     assert not production.plan_for(Rebuild(from_file=True), FIRST).migrations
