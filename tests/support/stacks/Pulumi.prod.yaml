@@ -50,7 +50,8 @@ config:
 
   honeydue:cluster:
     location: nbg1
-    # To add or remove a node, edit this list and run `pulumi up`. There must be 1, 3, 5 or 7
+    # To add or remove a node, edit this list and run `pulumi up`. Removing one deletes its server,
+    # so that needs your consent: `HONEYDUE_ALLOW_DANGER=1 pulumi up`. There must be 1, 3, 5 or 7
     # managers (control plane nodes); a node with `role: agent` runs only pods. To change a node's
     # serverType (default: cx33) or location, also give it a new number, which replaces the server.
     nodes:
