@@ -16,6 +16,7 @@ _PAGES: Final = (
     *("your-application", "how-it-works", "setup", "trial", "moving-in", "runbook"),
     *("deploying", "configuration", "services", "nodes", "database", "monitoring"),
     *("troubleshooting", "dangerous-changes", "restore", "recovery", "stolen-laptop"),
+    "last-resorts",
     *("advanced/ci", "advanced/cloudflare", "advanced/extras", "advanced/staging"),
     *("reference/commands", "reference/deploys", "reference/limits", "reference/settings"),
 )

@@ -73,7 +73,7 @@ def serving(folder: Path) -> Iterator[dict[str, str]]:
 def test_the_pages_steps_put_a_task_back_into_a_real_redis(
     prod: FakeProduction, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    page = (REPOSITORY / "docs/restore.md").read_text()
+    page = (REPOSITORY / "docs/last-resorts.md").read_text()
     section = page.partition("## Put a task back into Redis")[2].partition("\n## ")[0]
     upload, *in_the_pod = re.findall(r"(?s)```sh\n(.*?)```", section)
     cache.make(binaries.SERVERS)
