@@ -74,8 +74,8 @@ def test_the_pages_steps_put_a_task_back_into_a_real_redis(
     prod: FakeProduction, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     page = (REPOSITORY / "docs/last-resorts.md").read_text()
-    section = page.partition("## Put a task back into Redis")[2].partition("\n## ")[0]
-    upload, *in_the_pod = re.findall(r"(?s)```sh\n(.*?)```", section)
+    section = page.partition("## Copy keys back into Redis")[2]
+    upload, _, open_copy, _, one_task, close = re.findall(r"(?s)```sh\n(.*?)```", section)
     cache.make(binaries.SERVERS)
     folder = tmp_path_factory.mktemp("redis")
     with serving(folder) as variables:
@@ -97,7 +97,7 @@ def test_the_pages_steps_put_a_task_back_into_a_real_redis(
 
         (copy,) = copies(prod)
         run(upload.strip().splitlines()[0].partition(" -- ")[2].replace("FILE", str(copy)))
-        run("ID=wanted\n" + "".join(in_the_pod))
+        run("ID=wanted\n" + open_copy + one_task + close)
 
         queue = run(f"{cli} ZRANGE asynq:{{default}}:scheduled 0 -1 WITHSCORES")
         assert queue.split() == ["wanted", "1800000000", "new", "1900000000"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import socket
@@ -556,8 +557,10 @@ def test_the_book_recovers_the_keys_of_a_standby_that_an_empty_start_has_missed(
     assert standby.execute("GET", "task") == ""
 
     (snapshot,) = standby.folder.glob("kept/*")
-    page = (REPOSITORY / "docs/troubleshooting.md").read_text()
-    script = page.partition("## Redis has started empty")[2].split("```")[1].removeprefix("sh")
+    page = (REPOSITORY / "docs/last-resorts.md").read_text()
+    section = page.partition("## Copy keys back into Redis")[2]
+    _, choose, open_copy, every_key, _, close = re.findall(r"(?s)```sh\n(.*?)```", section)
+    script = choose + open_copy + every_key + close
     variables = {"DATA": str(standby.folder), "FILE": snapshot.name, "SERVICE": new.address}
     variables |= {"REDISCLI_AUTH": PASSWORD, "PATH": os.environ["PATH"]}
     subprocess.run(["busybox", "sh", "-c", script], env=variables, check=True, timeout=60)
