@@ -216,6 +216,25 @@ def test_the_documented_commands_leave_a_live_database_alone(pods: Pods, server:
     assert server.query("TABLE tokens", database="restored") == "1"
 
 
+def test_the_documented_copy_for_a_mac_leaves_the_live_database_alone(
+    pods: Pods, server: Postgres
+) -> None:
+    server.query("CREATE TABLE notes AS SELECT 1 AS n")
+    pods.job("dump", "store")
+    server.query("UPDATE notes SET n = 2")
+    page = (REPOSITORY / "docs/database.md").read_text()
+    (block,) = re.findall(r"```sh\n *(createdb.*?)```", page, re.DOTALL)
+    command = as_postgres("sh", "-c", block.replace("localhost", server.address["PGHOST"]))
+    # The shell may still have production's address, which the commands must not use.
+    shell = {"PATH": pods.clients, **pods.environment, "PGHOST": str(pods.folder / "production")}
+
+    subprocess.run(command, cwd=pods.folder, env=shell, check=True)
+    assert subprocess.run(command, cwd=pods.folder, env=shell, check=False).returncode
+
+    assert server.query("TABLE notes", database="honeydue_copy") == "1"
+    assert server.query("TABLE notes") == "2"
+
+
 @older
 def test_the_documented_commands_tolerate_an_older_server_and_a_vendors_extension(
     tmp_path: Path,
