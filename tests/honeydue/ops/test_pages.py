@@ -76,6 +76,18 @@ def test_change_the_databases_password(prod: FakeProduction) -> None:
     assert program.running("secrets.POSTGRES_PASSWORD") == "a-new-password"
 
 
+def test_change_the_backups_bucket(prod: FakeProduction) -> None:
+    add_database(prod)
+    program = FakeProgram(prod)
+    program.up({})
+    password = program.running("database.backups.password")
+    lines = block("database.md", "Change the backups' bucket or key")
+    assert paste(prod, lines.replace("NEW_BUCKET", "new-bucket"), typed="a-new-key") == 0
+    assert program.running("database.backups.bucket") == "new-bucket"
+    assert program.running("database.backups.secretKey") == "a-new-key"
+    assert program.running("database.backups.password") == password
+
+
 def test_give_the_backups_more_room(prod: FakeProduction) -> None:
     add_database(prod)
     program = FakeProgram(prod)
