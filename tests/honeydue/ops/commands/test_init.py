@@ -167,6 +167,24 @@ def test_init_creates_no_stack_with_a_weak_passphrase(
     assert not [line for line in prod.pulumi.command_lines if "stack init" in line]
 
 
+def test_init_tells_the_operator_to_keep_a_new_passphrase_before_it_asks_for_anything(
+    prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    prod.file.write_text(PRODUCTION.read_text())
+    file = prod.folder / "passphrase"
+    monkeypatch.delenv(passphrase.VALUE)
+    monkeypatch.setenv(passphrase.FILE, str(file))
+    monkeypatch.chdir(prod.folder)
+    advice = "Copy it into your password manager: without it, all secrets are lost."
+
+    prod.refuses("init", "the input ended at this prompt: The name of your product")
+
+    assert f"{file}\n{advice}" in prod.output
+    assert file.read_text().strip() not in prod.output
+    prod.refuses("init", "the input ended at this prompt")
+    assert advice not in prod.output, "the second run has generated no passphrase"
+
+
 @pytest.mark.parametrize("is_in_a_file", [True, False])
 def test_a_stack_that_pulumi_cloud_encrypts_is_refused_before_any_secret_is_entered(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch, is_in_a_file: bool
