@@ -28,13 +28,12 @@ class Step:
     reruns: str = ""
     """What the operator should run again after `purpose`, if anything. See `rerun`."""
     how: str = ""
-    """The rest of the sentence after that, as in `without --code-only`."""
+    """The rest of the sentence after that, with the space or punctuation that begins it."""
 
     def __str__(self) -> str:
         text = self.purpose
         if self.reruns:
-            space = " " if self.how[:1].isalnum() else ""
-            text = f"{text} rerun {self.reruns}{space}{self.how}".lstrip()
+            text = f"{text} rerun {self.reruns}{self.how}".lstrip()
         return f"{text}: {self.command}" if text and self.command else text or self.command
 
 
@@ -68,7 +67,8 @@ def rerun(first: str = "", how: str = "", *, command: str = "") -> Step:
     It is a step of its own kind, because the code that fails may not know what has to be repeated.
     In an automatic rollback, that is the rollback, and not the deploy that the operator has typed.
     """
-    return Step(first, command, reruns="the command", how=how)
+    space = " " if how[:1].isalnum() else ""
+    return Step(first, command, reruns="the command", how=space + how)
 
 
 def format_steps(fix: Fix) -> list[str]:
@@ -94,8 +94,12 @@ def format_problem(what: str, *parts: Part) -> str:
 
 
 def parse_fix(text: str) -> Fix:
-    """Undo `format_fix`, for a fix from another process. Its steps are only printed again."""
-    return advise(*text.split(_NEXT_LINE))
+    """Undo `format_fix`, for a fix that another process has printed. Each line is a step."""
+    steps: list[Part] = []
+    for line in text.split(_NEXT_LINE):
+        first, is_a_rerun, how = line.partition(str(rerun()))
+        steps.append(rerun(first.rstrip(), how) if is_a_rerun else line)
+    return advise(*steps)
 
 
 def parse_problem(text: str) -> tuple[str, Fix]:

@@ -44,6 +44,11 @@ def test_an_error_from_another_process_is_printed_unchanged(fix):
     assert format_problem(*parse_problem(text)) == text
 
 
+def test_a_rerun_from_another_process_is_still_a_rerun():
+    fix = advise(rerun("correct it, then", "with --force"), "or give up")
+    assert parse_problem(format_problem("it failed", fix)) == ("it failed", fix)
+
+
 def test_no_module_has_a_rerun_or_a_fix_as_text():
     """The automatic rollback can name its own command only in place of a `rerun` step."""
     found = []
