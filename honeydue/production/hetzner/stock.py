@@ -108,7 +108,8 @@ def advise_ordering_another(
         )
     if not lines:
         return advise(rerun("Hetzner lists no alternative now. If the order fails,", "later"))
-    return advise(rerun("to order another, set one of these, and", ":"), *lines)
+    purpose = f"to order another for {', '.join(sorted(names))}, set one of these, and"
+    return advise(rerun(purpose, ":"), *lines)
 
 
 def read_availability(types: Sequence[ServerType]) -> dict[Placement, bool]:

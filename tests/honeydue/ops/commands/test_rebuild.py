@@ -716,6 +716,16 @@ def test_a_sold_out_server_comes_with_the_setting_for_an_available_one(
     assert "unavailable" not in prod.output
 
 
+def test_each_sold_out_type_has_its_own_list_of_alternatives(prod: FakeProduction) -> None:
+    prod.edit({"honeydue:cluster.nodes[0].serverType": "cx43"})
+    prod.lose("honeydue-1", "honeydue-2")
+    for server_type in ("cx33", "cx43"):
+        prod.clouds.request("PUT", f"/_rehearsal/sold-out/{server_type}/all")
+    prod.ops("rebuild --yes --stack prod")
+    headings = re.findall(r"to order another for (\S+), set one of these", prod.output)
+    assert sorted(headings) == ["honeydue-1", "honeydue-2"]
+
+
 def test_a_failed_order_comes_with_alternatives_although_it_was_listed_as_available(
     prod: FakeProduction,
 ) -> None:
