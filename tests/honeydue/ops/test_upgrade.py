@@ -139,6 +139,7 @@ def switching(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Damaged:
         "restart api",
         "status",
         SWITCH,
+        "database switch --force-end --allow-danger --yes",
     ],
 )
 def test_a_switch_of_4_1_is_refused_with_the_version_that_can_finish_it(
