@@ -78,7 +78,9 @@ def serving_revisions(cluster: Cluster, workloads: Iterable[Workload]) -> dict[s
         if isinstance(live, CronJob):
             found[name_of(live)] = {revision_of(live)} - {0}
         elif filled(live.status).availableReplicas:
-            pod_sets = list_pod_sets(live, replica_sets)
-            numbers = {pods.revision for pods in pod_sets if pods.ready and not pods.is_canary}
+            ready = [pods for pods in list_pod_sets(live, replica_sets) if pods.ready]
+            numbers = {pods.revision for pods in ready if not pods.is_canary}
+            if not ready and not is_in_canary(live):  # The two lists were read at different times.
+                numbers = {revision_of(live)}
             found[name_of(live)] = numbers - {0}
     return found

@@ -146,7 +146,7 @@ def test_a_database_switch_drops_an_interrupted_fix_only_with_consent(
     api["metadata"]["annotations"] = {CHANGED_BY: str(damaged.program.history.revisions[-1].number)}
     api["status"] = {"availableReplicas": 1}
     switch = "database switch restored --to bbbbbbb --yes --break-lock"
-    prod.refuses(switch, "lose the pods of the unfinished")
+    prod.refuses(switch, "api will lose the pods of the unfinished")
 
 
 def test_renaming_a_service_does_not_hide_a_loss(
