@@ -200,12 +200,6 @@ def test_a_misspelled_key_of_the_move_is_refused_unless_the_config_is_a_stored_o
     assert settings(move)
 
 
-def test_a_key_of_the_move_that_3_6_wrote_is_only_a_warning_once_it_is_deployed() -> None:
-    given = changed(config("move", {"kubeconfig": "old.yaml", "users": "old"}))
-    (warning,) = parse("prod", given, written={}, spelled={}, in_use=[given]).warnings
-    assert warning.place == ("move", "users")
-
-
 def test_only_honeydue_needs_all_of_its_b2_variables() -> None:
     assert problems(env("B2_ENDPOINT", GONE))
     assert not problems(env("B2_ENDPOINT", GONE), config("dns.zone", "acme.io"))

@@ -651,7 +651,7 @@ def test_no_command_removes_an_interrupted_fix_without_consent(
     after(operator, "deploy (good, killed)")
     for command in ("pulumi up", "repair", "deploy --settings-only"):
         assert operator.run(command) == 1
-        assert "will lose the pods of the unfinished revision 4" in operator.memory.text
+        assert "may lose the pods of the unfinished revision 4" in operator.memory.text
     (advised,) = re.findall(f"{way_out}: ops (.*)", operator.memory.text)
     assert (operator.run(advised), operator.memory.violations) == (0, [])
 

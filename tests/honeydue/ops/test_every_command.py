@@ -66,7 +66,7 @@ def reports_health(prod: FakeProduction) -> Iterator[None]:
     add_access_log(prod)
     yield
     assert "honeydue prod: healthy" in prod.output
-    assert re.search(rf"https://{HOST}/\S* +200", prod.output)
+    assert f"{HOST}  1 URL passes" in prod.output
 
 
 @contextmanager

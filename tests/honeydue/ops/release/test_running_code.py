@@ -199,7 +199,7 @@ def test_the_summary_lists_ten_commits_as_plain_text(
 
     assert re.search(f'{added[-1]} "Step 11"\nincludes +{added[-2]} Step 10\n', text)
     assert re.search(f" {added[1]} Step 1\n +and 1 more\n", text)
-    assert re.search(f"removes +{hotfix} Fix .*the <{{ %tasks", text)
+    assert re.search(f"may remove +{hotfix} Fix .*the <{{ %tasks", text)
     assert "\x1b" not in text
 
 

@@ -276,7 +276,7 @@ def test_without_a_cluster_status_shows_urls_and_lost_versus_unreachable_servers
     assert verdict(prod) == "unknown"
     assert "its servers are running" in prod.output
     assert fixes(prod)[0].endswith("troubleshooting.md#access")
-    assert re.search(f"{HOST}.* 200", prod.output)
+    assert re.search(f"{HOST}  1 URL passes", prod.output)
 
     prod.lose(*NODES)
     assert verdict(prod) == "unhealthy"

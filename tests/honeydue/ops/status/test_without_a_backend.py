@@ -27,7 +27,8 @@ def test_without_a_stack_option_it_checks_the_public_urls_of_production(
     assert prod.changes_nothing("status") == 1
 
     assert f"honeydue prod: {verdict}" in prod.output
-    assert f"https://{HOST}/  {status} after" in prod.output
+    row = f"{HOST}  1 URL passes" if status == 200 else f"https://{HOST}/  {status} after"
+    assert row in prod.output
     assert "Pulumi's state: could not be checked" in prod.output
     assert "For another stack, pass --stack" in prod.output
 

@@ -6,6 +6,7 @@ import pytest
 from hcloud.locations import Location
 from hcloud.server_types import ServerType, ServerTypeLocation
 
+from honeydue.advice import format_fix
 from honeydue.config.models.cluster import ClusterSettings
 from honeydue.production.hetzner import stock
 
@@ -23,4 +24,5 @@ def test_waiting_is_suggested_only_where_something_is_sold(sold_in: str, advice:
     cluster = ClusterSettings.model_validate(
         {"name": "honeydue", "location": "ash", "nodes": [{"name": "honeydue-1"}]}
     )
-    assert advice in stock.advise_ordering_another(cluster, ["honeydue-1"], [kind], listed=True)
+    fix = stock.advise_ordering_another(cluster, ["honeydue-1"], [kind], listed=True)
+    assert advice in format_fix(fix)
