@@ -233,6 +233,7 @@ def test_the_documented_copy_for_a_mac_leaves_the_live_database_alone(
 
     assert server.query("TABLE notes", database="honeydue_copy") == "1"
     assert server.query("TABLE notes") == "2"
+    server.query("DROP DATABASE honeydue_copy")  # The other tests share this server.
 
 
 @older
