@@ -85,7 +85,7 @@ def test_the_first_run_shows_the_plan_the_progress_and_the_status(operator: Oper
     assert "a second preview shows no changes" in created.lower()
     assert "honeydue rehearsal: healthy" in running
     assert re.search(r"api +3 of 3 ready", running), running
-    assert "https://api.honeydue.test" in running
+    assert re.search(r"api.honeydue.test +3 URLs pass", running), running
     whole_text = Path(running.rpartition("Full Pulumi log: ")[2].strip()).read_text()
     assert re.search(r"\+ \d+ created", whole_text)
 
