@@ -28,7 +28,7 @@ from rehearsal.registry.service import why_not
 from rehearsal.tools import binaries, cache
 from tests.e2e.alerts import alerts_since, wait_for_ping
 from tests.e2e.setups import rehearse
-from tests.support import silent_node
+from tests.support import sampling, silent_node
 from tests.support.actions import KUBECTL, SERVICES, SET, UP, change, objects, output_of
 from tests.support.operator import OPS, Operator
 from tests.support.releases import USERS
@@ -55,7 +55,7 @@ def real_containers(operator: Operator) -> None:
     rehearse(operator, "--images")
 
 
-pytestmark = [pytest.mark.gate, pytest.mark.production(setup=real_containers)]
+pytestmark = [pytest.mark.gate, pytest.mark.sampled, pytest.mark.production(setup=real_containers)]
 
 
 @contextmanager
@@ -187,6 +187,7 @@ def test_a_third_party_application_runs_with_its_documented_config(
     operator.must(*KUBECTL, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
 
 
+@sampling.only_in_a_sweep
 def test_a_killed_database_switch_leaves_each_acknowledged_write_in_exactly_one_database(
     operator: Operator, user: User
 ) -> None:
@@ -244,6 +245,7 @@ def test_a_deleted_redis_hands_its_keys_over(operator: Operator) -> None:
     assert operator.must(*REDIS_CLI, "GET", "session") == "somebody\n"
 
 
+@sampling.only_in_a_sweep  # `make drill` measures the same outage.
 def test_redis_keeps_its_tasks_when_its_node_goes_silent(operator: Operator, user: User) -> None:
     wait_for_the_standby(operator)
     node = node_of(operator, "redis")

@@ -11,7 +11,7 @@ from tests.e2e.ordinary_changes import CHANGES, assert_no_false_alarm, leaving_n
 from tests.e2e.setups import keep_one_node, shorten_waits
 from tests.support.actions import DEPLOY, change, output_of
 from tests.support.operator import Operator
-from tests.support.sampling import SWEEP
+from tests.support.sampling import only_in_a_sweep
 
 
 def deployed(operator: Operator) -> None:
@@ -24,7 +24,7 @@ def deployed(operator: Operator) -> None:
 pytestmark = [
     pytest.mark.gate,
     pytest.mark.sampled,
-    pytest.mark.skipif(not SWEEP, reason="only a sweep has the time"),
+    only_in_a_sweep,
     pytest.mark.production(setup=deployed),
 ]
 

@@ -20,9 +20,15 @@ from rehearsal.home import cache_folder
 from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools import binaries, cache
 from tests.e2e.setups import keep_one_node
+from tests.support import sampling
 from tests.support.operator import Operator
 
-pytestmark = [pytest.mark.gate, pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root")]
+pytestmark = [
+    pytest.mark.gate,
+    pytest.mark.sampled,
+    sampling.only_in_a_sweep,
+    pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root"),
+]
 
 # https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities
 CAPABILITIES: Final = (

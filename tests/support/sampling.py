@@ -12,11 +12,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
 
 import hypothesis
+import pytest
 
 SWEEP: Final = os.environ.get("SWEEP", "")
 SEED: Final = int(SWEEP or 5)
 """With the default, the scenarios kill the rebuild and the move halfway."""
 FACTOR: Final = 10 if SWEEP else 1
+only_in_a_sweep: Final = pytest.mark.skipif(not SWEEP, reason="only a sweep has the time")
+"""For a test that the gate has no time for. Mark it `sampled` too, or no sweep selects it."""
 
 Case = TypeVar("Case")
 Test = TypeVar("Test", bound=Callable[..., None])

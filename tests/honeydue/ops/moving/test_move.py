@@ -34,7 +34,7 @@ from tests.honeydue.ops.moving.two_clusters import (
     mount,
     workload_spec,
 )
-from tests.support import releases, sample
+from tests.support import releases, sample, sampling
 from tests.support.fake_production import (
     CONFIG,
     DECLINED,
@@ -178,8 +178,16 @@ def test_a_redis_whose_limit_cannot_be_raised_is_refused_before_the_pause(
 
 
 @pytest.mark.gate
-@pytest.mark.parametrize("back", [False, True])
-@pytest.mark.parametrize("is_reversed", [False, True])
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("back", "is_reversed"),
+    [
+        (False, False),
+        (False, True),
+        pytest.param(True, False, marks=sampling.only_in_a_sweep),
+        pytest.param(True, True, marks=sampling.only_in_a_sweep),
+    ],
+)
 def test_a_move_that_is_killed_at_any_step_is_resumed_or_reversed(
     clusters: TwoClusters, back: bool, is_reversed: bool
 ) -> None:

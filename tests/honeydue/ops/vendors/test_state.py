@@ -194,6 +194,8 @@ def test_repair_recovers_from_a_failure_at_any_step(lab: Lab, failure: Failure) 
 
 
 @pytest.mark.gate
+@pytest.mark.sampled
+@sampling.only_in_a_sweep
 def test_a_first_up_resumes_after_an_order_that_failed_late(lab: Lab) -> None:
     control(place(lab.home).hcloud, "PUT", "/refuse-order/honeydue-1/late")
     assert lab.up()[0]
