@@ -8,7 +8,7 @@ from honeydue.advice import advise
 from honeydue.config import changes, stacks
 from honeydue.config.loading import messages, parsing
 from honeydue.config.loading.secrecy import classify_secrecy, encrypted_settings
-from honeydue.errors import OpsError, UnreachableError
+from honeydue.errors import OpsError, PlatformError
 from honeydue.health.findings import Fact, Finding, Kind, warning_about
 from honeydue.local.durations import format_time_ago
 from honeydue.ops.pulumi.backend import UpdateSummary
@@ -34,7 +34,7 @@ def check_old_switch(readings: Readings) -> Iterator[Line]:
     """Report a database switch that only an earlier version can finish."""
     try:
         refuse_an_old_switch(readings.history, readings.api)
-    except UnreachableError:
+    except PlatformError:  # The cluster has not said whether there is a switch.
         raise
     except OpsError as error:
         yield Finding("the database", "switch unfinished", error.what, error.fix, kind=Kind.STATE)
