@@ -1,7 +1,7 @@
 """Keeps plain Pulumi from creating a stack a second time, after its state was lost."""
 
 from honeydue import suggest
-from honeydue.advice import Step, advise
+from honeydue.advice import Step
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.kubernetes.objects import filled
 from honeydue.clients.pulumi.state import State, Type
@@ -34,5 +34,5 @@ def refuse_a_lost_state(previous: State, settings: Settings) -> None:
             f"nothing was changed: Hetzner already has this stack's addresses for "
             f"{', '.join(nodes)}, but Pulumi's state has neither them nor the cluster's keys. "
             "Either you are logged in to the wrong backend, or the state was lost",
-            advise(steps),
+            steps,
         )
