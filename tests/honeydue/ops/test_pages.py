@@ -7,7 +7,6 @@ import re
 import shlex
 import subprocess
 from pathlib import Path
-from textwrap import dedent
 
 import pytest
 import yaml
@@ -19,12 +18,7 @@ from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
 from tests.support.fake_workloads import add_database
-
-
-def block(page: str, heading: str) -> str:
-    """Return the first shell block under this heading."""
-    section = (REPOSITORY / "docs" / page).read_text().split(f"## {heading}\n")[1]
-    return dedent(re.findall(r"(?s)```sh\n(.*?) *```", section.partition("\n## ")[0])[0])
+from tests.support.pages import block
 
 
 def paste(prod: FakeProduction, lines: str, *, typed: str = "", more: str = "") -> int:
