@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+import httpx2
 import pytest
 from werkzeug.wrappers import Response
 
@@ -148,6 +149,18 @@ def test_a_switch_of_4_1_is_refused_with_the_version_that_can_finish_it(
     prod.refuses(command, "finish it with version 5.1.0 (commit 2c7cdfb4)")
     assert "deploy" not in switching.events
     assert MARKER in prod.cluster.others
+
+
+def test_status_does_not_take_a_refused_request_for_a_switch_of_4_1(prod: FakeProduction) -> None:
+    def respond(request: httpx2.Request) -> httpx2.Response:
+        if request.url.path.endswith(MARKER):
+            return httpx2.Response(403, json={"message": "configmaps is forbidden"})
+        return prod.cluster.respond(request)
+
+    prod.network.kubernetes = respond
+    assert prod.ops("status") != 0
+    assert "the database switch: could not be checked" in prod.output
+    assert "switch unfinished" not in prod.output
 
 
 @pytest.mark.usefixtures("switching")
