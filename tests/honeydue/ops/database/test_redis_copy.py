@@ -17,6 +17,7 @@ from rehearsal.home import REPOSITORY
 from rehearsal.tools import binaries, cache
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_switch import SWITCH, Damaged
+from tests.support.pages import block
 
 PASSWORD: Final = "a-made-up-password"
 
@@ -103,3 +104,19 @@ def test_the_pages_steps_put_a_task_back_into_a_real_redis(
         assert queue.split() == ["wanted", "1800000000", "new", "1900000000"]
         assert run(f"{cli} HGET asynq:{{default}}:t:wanted msg") == "remind"
     assert not list(folder.glob("copy.rdb"))
+
+
+@pytest.mark.gate
+def test_the_pages_command_clears_only_the_cache_of_a_full_redis(tmp_path: Path) -> None:
+    command = block("services.md", "Clear a cache").partition(" -- redis-cli ")[2]
+    cache.make(binaries.SERVERS)
+    with serving(tmp_path) as variables:
+
+        def run(arguments: str) -> list[str]:
+            words = ["sh", "-c", f"redis-cli -h $SERVICE {arguments}"]
+            return subprocess.check_output(words, env=variables, text=True, timeout=60).splitlines()
+
+        run("MSET cache:1 x 'cache:2 session' x session x asynq:task x no-cache:1 x")
+        run("CONFIG SET maxmemory 1")
+        run(command)
+        assert sorted(run("KEYS '*'")) == ["asynq:task", "no-cache:1", "session"]
