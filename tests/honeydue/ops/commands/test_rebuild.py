@@ -352,6 +352,20 @@ def test_a_replacement_is_not_ordered_without_consent(
 
 
 @pytest.mark.parametrize(
+    ("options", "question"),
+    [("", "Rebuild?"), ("--new-keys --allow-danger", "type the stack's name")],
+)
+def test_ctrl_d_declines_also_after_the_node_has_left_dns(
+    prod: FakeProduction, options: str, question: str
+) -> None:
+    prod.lose("honeydue-2")
+    assert prod.ops(f"rebuild {options}", typed=["y"]) != 0
+    assert question in prod.output
+    assert "error" not in prod.output.partition(question)[2].lower()
+    assert (prod.events, "honeydue-2" in prod.in_dns()) == ([], False)
+
+
+@pytest.mark.parametrize(
     "change",
     [lambda prod: prod.lose("honeydue-1"), lambda prod: prod.deploy("aaaaaaa", "bbbbbbb")],
     ids=["a server is lost", "somebody deploys"],
