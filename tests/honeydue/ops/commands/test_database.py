@@ -199,6 +199,7 @@ def test_verify_tells_its_job_that_the_operator_reads_the_lost_rows(prod: FakePr
     jobs = Jobs(prod)
     assert prod.ops("database verify") == 0
     assert (jobs.names, jobs.variables) == (["database-verify-now"], [{"ATTENDED": "yes"}])
+    assert prod.output.endswith("The backup can be restored.\n")
 
 
 def test_an_outage_after_the_first_request_still_counts_as_unreachable(
