@@ -118,5 +118,5 @@ def test_the_pages_command_clears_only_the_cache_of_a_full_redis(tmp_path: Path)
 
         run("MSET cache:1 x 'cache:2 session' x session x asynq:task x no-cache:1 x")
         run("CONFIG SET maxmemory 1")
-        run(command)
+        assert run(command) == ["2"]
         assert sorted(run("KEYS '*'")) == ["asynq:task", "no-cache:1", "session"]
