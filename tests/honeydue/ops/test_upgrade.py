@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from typing import Final
 
-import httpx2
 import pytest
 from werkzeug.wrappers import Response
 
@@ -18,6 +17,7 @@ from honeydue.release.history import store
 from honeydue.release.history.upgrade import FORMAT
 from honeydue.release.report.next_steps import Situation, next_steps
 from rehearsal.home import REPOSITORY
+from tests.honeydue.ops.status import faults
 from tests.support.advice import render_tracks
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
@@ -152,12 +152,7 @@ def test_a_switch_of_4_1_is_refused_with_the_version_that_can_finish_it(
 
 
 def test_status_does_not_take_a_refused_request_for_a_switch_of_4_1(prod: FakeProduction) -> None:
-    def respond(request: httpx2.Request) -> httpx2.Response:
-        if request.url.path.endswith(MARKER):
-            return httpx2.Response(403, json={"message": "configmaps is forbidden"})
-        return prod.cluster.respond(request)
-
-    prod.network.kubernetes = respond
+    faults.forbidden(MARKER)(prod)
     assert prod.ops("status") != 0
     assert "the database switch: could not be checked" in prod.output
     assert "switch unfinished" not in prod.output

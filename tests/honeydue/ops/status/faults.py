@@ -84,11 +84,12 @@ def responds(host: str, status: int, headers: dict[str, str] | None = None) -> F
 
 def forbidden(path: str) -> Fault:
     """The Kubernetes API denies the requests whose path ends with this."""
+    name = path.rpartition("/")[2]
 
     def deny(prod: FakeProduction) -> None:
         def respond(request: httpx2.Request) -> httpx2.Response:
             if request.url.path.endswith(path):
-                return httpx2.Response(403, json={"message": "forbidden"})
+                return httpx2.Response(403, json={"message": f"{name} is forbidden"})
             return prod.cluster.respond(request)
 
         prod.network.kubernetes = respond

@@ -240,12 +240,7 @@ def test_drift_is_reported_with_the_command_that_reverts_it(
 
 
 def test_a_check_that_fails_is_reported_with_the_other_results(prod: FakeProduction) -> None:
-    def respond(request: httpx2.Request) -> httpx2.Response:
-        if request.url.path.endswith("/secrets"):  # Only the check of the pods reads them.
-            return httpx2.Response(403, json={"message": "secrets is forbidden"})
-        return prod.cluster.respond(request)
-
-    prod.network.kubernetes = respond
+    faults.forbidden("/secrets")(prod)  # Only the check of the pods reads them.
     crash_api(prod, "")
 
     assert verdict(prod) == "unknown"
