@@ -282,6 +282,26 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     assert settings.cluster.name == "notes-staging"
 
 
+@pytest.mark.gate
+def test_ctrl_d_at_the_prompt_for_the_passphrase_ends_init_with_the_error(
+    clone: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv(passphrase.FILE)
+    monkeypatch.setenv(passphrase.VALUE, "the right one")
+    stack = Stack("prod", clone)
+    stack.backend.create_stack()
+    stack.settings.set("honeydue:hcloudToken", HCLOUD, secret=True)
+    monkeypatch.setenv(passphrase.VALUE, "a wrong one")
+    monkeypatch.setattr("sys.stdin", mock.Mock(isatty=lambda: True))
+    prompt = mock.Mock(side_effect=["another wrong one", EOFError])
+    monkeypatch.setattr("getpass.getpass", prompt)
+
+    with pytest.raises(OpsError, match="the passphrase of the stack prod is wrong"):
+        init.init(Stack("prod", clone))
+
+    assert prompt.call_count == 2
+
+
 def test_init_overwrites_neither_a_trials_settings_nor_the_means_to_decrypt_them(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
