@@ -11,7 +11,7 @@ from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes import draining
-from honeydue.clients.kubernetes.client import HANDS_OVER, SYSTEM
+from honeydue.clients.kubernetes.client import HANDS_OVER, NAMESPACE, SYSTEM
 from honeydue.errors import NodeError
 from tests.support.fake_api import FakeApi
 
@@ -152,3 +152,49 @@ def test_without_access_to_the_member_list_a_node_is_removed_with_its_object(sta
     cluster.remove("honeydue-2", said.append)
     assert sum(f"etcd's member list returned {status}" in line for line in said) == 2
     assert "honeydue-2" not in cluster.nodes()
+
+
+RUNNING: dict[str, object] = {"state": {"running": {}}}
+DONE = {"state": {"terminated": {"exitCode": 0}}}
+
+
+def waits(reason: str) -> dict[str, object]:
+    return {"state": {"waiting": {"reason": reason}}}
+
+
+@pytest.mark.parametrize(
+    ("dump", "store", "namespace", "is_kept"),
+    [
+        (RUNNING, waits("PodInitializing"), NAMESPACE, True),
+        (DONE, waits("PodInitializing"), NAMESPACE, True),
+        (DONE, RUNNING, NAMESPACE, True),
+        (DONE, waits("ImagePullBackOff"), NAMESPACE, False),
+        (waits("PodInitializing"), waits("PodInitializing"), NAMESPACE, False),
+        (waits("CreateContainerConfigError"), waits("PodInitializing"), NAMESPACE, False),
+        (RUNNING, waits("PodInitializing"), SYSTEM, False),
+    ],
+    ids=["dumps", "between steps", "stores", "stuck", "not started", "cannot start", "of K3s"],
+)
+def test_a_drain_waits_only_for_a_job_of_ours_that_is_at_work(
+    cluster: FakeApi, dump: object, store: object, namespace: str, is_kept: bool
+) -> None:
+    about = {"namespace": namespace, "ownerReferences": [{"kind": "Job", "name": "backup"}]}
+    status = {"phase": "Pending", "initContainerStatuses": [dump], "containerStatuses": [store]}
+    backup = cluster.add_pod("backup-1", "database", metadata=about, status=status)
+    cluster.later[30] = lambda: backup.update(status={"phase": "Succeeded"})
+    draining.drain(cluster, "honeydue-1")
+    assert (cluster.clock >= 30, "backup-1" in cluster.names(Pod, namespace)) == (is_kept, is_kept)
+
+
+def test_a_job_that_starts_while_redis_moves_is_not_evicted(cluster: FakeApi) -> None:
+    add_redis(cluster, "honeydue-1")
+    about = {"ownerReferences": [{"kind": "Job", "name": "cleanup-29"}]}
+    job = cluster.add_pod("cleanup-29-x", "cleanup", metadata=about, status={"phase": "Pending"})
+    cluster.later = {
+        3: lambda: job.update(status={"phase": "Running"}),
+        6: lambda: cluster.discard(Pod, "redis-1"),
+        9: lambda: cluster.skip(3600),
+    }
+    with pytest.raises(NodeError, match=r"delete job cleanup-29$"):
+        draining.drain(cluster, "honeydue-1")
+    assert cluster.names(Pod) == {"cleanup-29-x"}

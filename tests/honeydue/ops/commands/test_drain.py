@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from honeydue.clients.kubernetes.client import NAME
+from honeydue.clients.kubernetes.draining import DRAIN_SECONDS
+from honeydue.local import waiting
 from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
 from honeydue.ops.cluster.production_state import read_production
 from tests.support.fake_cluster import pod
@@ -212,3 +216,108 @@ def test_a_drain_that_leaves_a_service_without_room_is_no_success(prod: FakeProd
     assert prod.ops("nodes drain honeydue-2 --yes") == 4
     assert "no room for a pod of api" in prod.output
     assert "ops nodes restart honeydue-2" in prod.output
+
+
+# Jobs and one-off commands
+
+DRAINING_COMMANDS = ["drain honeydue-2", "restart honeydue-2", "restart", "replace honeydue-2"]
+
+
+@pytest.fixture
+def slow_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "POLL_SECONDS", 300)
+
+
+def restore_pod() -> dict[str, Any]:
+    """Return the pod of a restore that is still downloading, in its init container."""
+    restore = pod("database-restore-now-7xk2p", "honeydue-2", "Job", **{NAME: "database"})
+    restore["metadata"]["ownerReferences"][0]["name"] = "database-restore-now"
+    restore["status"] = {"phase": "Pending", "initContainerStatuses": [{"state": {"running": {}}}]}
+    return restore
+
+
+def psql_pod() -> dict[str, Any]:
+    session = pod("database-run-4f9a1c", "honeydue-2", **{NAME: "database.run"})
+    del session["metadata"]["ownerReferences"]
+    return session
+
+
+@pytest.mark.usefixtures("slow_polls")
+@pytest.mark.parametrize("command", DRAINING_COMMANDS)
+def test_a_restore_may_finish_while_the_services_keep_their_pods(
+    prod: FakeProduction, command: str
+) -> None:
+    restore, api = restore_pod(), pod("api-1", "honeydue-2")
+    prod.cluster.pods = [restore, api]
+    at_its_end = []
+
+    def finish() -> None:
+        at_its_end.extend(prod.cluster.pods)
+        restore["status"] = {"phase": "Succeeded"}
+
+    prod.cluster.later[1200] = finish
+
+    assert prod.ops(f"nodes {command} --yes") == 0
+
+    assert (at_its_end, prod.cluster.pods) == ([restore, api], [restore])
+    progress = prod.output.partition("removing the node from DNS")[2]
+    assert progress.count("database-restore-now-7xk2p") == 1
+
+
+@pytest.mark.usefixtures("slow_polls")
+@pytest.mark.parametrize(
+    ("running", "ends_it"),
+    [(restore_pod(), "job database-restore-now"), (psql_pod(), "pod database-run-4f9a1c")],
+    ids=["a Job", "psql"],
+)
+@pytest.mark.parametrize("command", ["drain", "replace"])
+def test_a_timeout_returns_the_node_and_prints_the_command_that_ends_the_work(
+    prod: FakeProduction, command: str, running: dict[str, Any], ends_it: str
+) -> None:
+    prod.cluster.pods = [running]
+
+    assert prod.ops(f"nodes {command} honeydue-2 --yes") == 4
+
+    assert prod.cluster.clock == DRAIN_SECONDS
+    assert (prod.in_dns(), cordoned(prod), prod.cluster.pods) == (NODES, [], [running])
+    first, second = prod.output.partition("fix: ")[2].splitlines()[:2]
+    assert "delete" not in first
+    assert second.endswith(f": kubectl --user honeydue-prod -n honeydue delete {ends_it}")
+
+
+@pytest.mark.parametrize("command", DRAINING_COMMANDS)
+def test_the_question_names_each_pod_for_which_the_drain_will_wait(
+    prod: FakeProduction, command: str
+) -> None:
+    ended = pod("backup-of-last-night", "honeydue-2", "Job") | {"status": {"phase": "Succeeded"}}
+    prod.cluster.pods = [restore_pod(), psql_pod(), ended, pod("api-1", "honeydue-2")]
+
+    prod.changes_nothing(f"nodes {command}", typed=["n"])
+
+    assert "database-restore-now-7xk2p" in prod.output
+    assert "database-run-4f9a1c" in prod.output
+    assert "backup-of-last-night" not in prod.output
+    assert "api-1" not in prod.output
+
+
+@pytest.mark.parametrize(("command", "fault"), [("drain", "crash"), ("restart", "power_off")])
+def test_a_job_on_a_node_that_is_down_is_neither_named_nor_waited_for(
+    prod: FakeProduction, command: str, fault: str
+) -> None:
+    prod.cluster.pods = [restore_pod()]
+    getattr(prod, fault)("honeydue-2")
+
+    assert prod.ops(f"nodes {command} honeydue-2 --yes") == 0
+
+    assert "database-restore" not in prod.output
+    assert prod.cluster.clock < 60
+
+
+@pytest.mark.usefixtures("slow_polls")
+def test_a_node_that_goes_down_during_the_wait_stays_out_of_dns(prod: FakeProduction) -> None:
+    prod.cluster.pods = [restore_pod()]
+    prod.cluster.later[300] = lambda: prod.crash("honeydue-2")
+
+    drain(prod)
+
+    assert (prod.cluster.clock, prod.in_dns()) == (300, OTHERS)

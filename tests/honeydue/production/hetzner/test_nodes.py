@@ -353,6 +353,21 @@ def test_a_node_that_cannot_be_drained_keeps_running_and_stays_protected(
     assert (production.servers(), tuple(cluster.listed)) == (before, NODES)
 
 
+def test_a_removal_names_a_running_job_in_its_preview_and_lets_it_finish(
+    production: Production, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, warnings = production.cluster, []
+    monkeypatch.setattr("pulumi.log.warn", lambda text, *_, **__: warnings.append(text))
+    about = {"ownerReferences": [{"kind": "Job", "name": "cleanup-29"}]}
+    job = cluster.add_pod("cleanup-29-x", "cleanup", "honeydue-3", metadata=about)
+    leave(production, "honeydue-3", preview=True)
+    assert "cleanup-29-x" in "".join(warnings)
+
+    cluster.later[30] = lambda: job.update(status={"phase": "Succeeded"})
+    leave(production, "honeydue-3")
+    assert (cluster.clock, cluster.names(Pod)) == (30, {"cleanup-29-x"})
+
+
 def test_nodes_leave_one_at_a_time_so_that_the_last_manager_stays(production: Production) -> None:
     cluster = production.cluster
     del cluster.listed["honeydue-1"]
