@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from honeydue.ops.release.preview import losses, show_preview
 from honeydue.release.preflight.prepare import RunRequest
 from tests.support.fake_production import PRIMARY_IP, RECORD, SERVER, FakeProduction
+from tests.support.fake_pulumi import foreign
 
 
 @pytest.mark.parametrize(
@@ -40,3 +43,20 @@ def test_the_preview_names_the_resources(prod: FakeProduction) -> None:
     prod.ops("deploy --settings-only --dry-run")
     assert "will update Server honeydue-1, honeydue-2\n" in prod.output
     assert "will create DnsRecord r0, r1, r2, r3, r4, r5 and 2 more\n" in prod.output
+
+
+def test_the_preview_only_counts_our_generated_objects(prod: FakeProduction) -> None:
+    secret, budget = "kubernetes:core/v1:Secret", "kubernetes:policy/v1:PodDisruptionBudget"
+    prod.pulumi.steps = [
+        ("create", "kubernetes:apps/v1:Deployment", "web"),
+        ("create", "kubernetes:core/v1:ConfigMap", "web-3f2a9c"),
+        ("create", budget, "web"),
+        ("delete", secret, "secrets-77ab01"),
+        ("update", secret, foreign(secret, "mail-login")["urn"]),
+    ]
+    prod.ops("deploy --settings-only --dry-run")
+    assert re.findall("(?m)^  (?:Pulumi|your own) +(.*)", prod.output) == [
+        "will create Deployment web; and 2 generated objects",
+        "will delete 1 generated object",
+        "will update Secret mail-login",
+    ]
