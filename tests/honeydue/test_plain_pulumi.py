@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 import pulumi
 import pytest
+from pulumi_cloudflare import DnsRecord
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue import program
 from honeydue.clients.pulumi.state import OWN_LIST, ROOT, State, Type
+from honeydue.config.operation import ALLOW_DANGER
 from honeydue.errors import OpsError
+from honeydue.release.history.store import STASH
 from honeydue.release.preflight.lost_state import refuse_a_lost_state
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.cloudflare.records import normalise
@@ -121,6 +125,31 @@ def test_a_resource_that_fails_leaves_the_release_deployed_even_without_our_opti
     assert saved[-1]["release"].startswith("revision 2")
 
 
+@pytest.mark.parametrize("use", ["input", "nothing"])
+def test_an_early_error_in_a_callback_does_not_stop_the_release(
+    monkeypatch: pytest.MonkeyPatch, saved: list[dict[str, Any]], use: str
+) -> None:
+    def declare(production: program.Production) -> None:
+        failed = production.ipv4["honeydue-1"].apply(int)
+        if use == "input":
+            core.Namespace("tools", metadata={"name": failed}, opts=production.options)
+
+    state = run()
+    with pytest.raises(ValueError, match="invalid literal"):
+        rerun(monkeypatch, NEW_VARIABLE, state=state, main=lambda: program.main(declare))
+    assert saved[-1]["release"].startswith("revision 2")
+
+
+def test_their_outputs_follow_the_release_because_the_sdk_stops_at_one_that_fails(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def main() -> None:
+        program.main(lambda _: pulumi.export("theirs", "1"))
+
+    names = list(rerun(monkeypatch, state=run(), main=main).exports)
+    assert names.index("release") < names.index("theirs")
+
+
 def test_an_error_in_the_function_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     applied: list[Recorded] = []
 
@@ -194,7 +223,98 @@ def test_what_no_code_has_to_declare_is_not_dropped(monkeypatch: pytest.MonkeyPa
     assert rerun(monkeypatch, state=state, main=lambda: program.main(declare)).one(chart)
 
 
+# Imports
+
+ZONE_ID: Final = sample.CONFIG["dns"]["zoneId"]
+MX: Final = f"urn:pulumi:prod::honeydue::{Type.DNS_RECORD}::mx"
+
+
+def with_the_record(urn: str = MX, type_: str = Type.DNS_RECORD, **inputs: str) -> Recording:
+    """Return a state in which Pulumi has created a record. Cloudflare's ID has no zone."""
+    fields = {"urn": urn, "type": type_, "inputs": {"zoneId": ZONE_ID} | inputs}
+    fields["outputs"] = {"id": "abc"}
+    return Recording([*run(), Recorded(**vars(run().named("cloudflare")) | fields)])
+
+
+def imports_of(
+    monkeypatch: pytest.MonkeyPatch, state: Recording, *records: tuple[str, str, dict[str, Any]]
+) -> dict[str, str]:
+    """Deploy records with a name, an ID to import and options. Return what Pulumi imports."""
+
+    def declare(production: program.Production) -> None:
+        for name, record_id, more in records:
+            options = pulumi.ResourceOptions(import_=f"{ZONE_ID}/{record_id}", **more)
+            inputs = {"zone_id": ZONE_ID, "name": "@", "type": "MX", "ttl": 1}
+            DnsRecord(name, **inputs, opts=production.options.merge(options))
+
+    requests = rerun(monkeypatch, state=state, main=lambda: program.main(declare)).requests
+    return {request["name"]: request["importId"] for request in requests if "importId" in request}
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [("mx", {}), ("mail", {"aliases": [MX]}), ("mail", {"aliases": [pulumi.Alias(name="mx")]})],
+    ids=["its own name", "the advised alias", "an alias by name"],
+)
+def test_a_record_that_the_state_has_is_not_imported_over_itself(
+    monkeypatch: pytest.MonkeyPatch, name: str, options: dict[str, Any]
+) -> None:
+    assert imports_of(monkeypatch, with_the_record(), (name, "abc", options)) == {}
+
+
+def test_another_record_is_still_imported(monkeypatch: pytest.MonkeyPatch) -> None:
+    imports = imports_of(monkeypatch, with_the_record(), ("mx", "new", {}))
+    assert imports == {"mx": f"{ZONE_ID}/new"}
+
+
+@pytest.mark.parametrize("other", [{"type_": Type.ZONE_SETTING}, {"zoneId": "another-zone"}])
+def test_an_equal_id_of_another_type_or_zone_is_no_obstacle(
+    monkeypatch: pytest.MonkeyPatch, other: dict[str, str]
+) -> None:
+    monkeypatch.setenv(ALLOW_DANGER, "1")
+    imports = imports_of(monkeypatch, with_the_record(**other), ("mail", "abc", {}))
+    assert imports == {"mail": f"{ZONE_ID}/abc"}
+
+
+@pytest.mark.parametrize(
+    ("urn", "name", "options"),
+    [
+        (MX, "mail", {}),
+        (MX, "mail", {"aliases": [pulumi.Alias(name="xm")]}),
+        (MX.replace("::cloudflare", "::acme:index:Mail$cloudflare"), "mx", {}),
+    ],
+    ids=["renamed", "a mistyped alias", "moved out of a component"],
+)
+def test_importing_a_record_under_a_second_urn_is_refused_even_with_consent(
+    monkeypatch: pytest.MonkeyPatch, urn: str, name: str, options: dict[str, Any]
+) -> None:
+    monkeypatch.setenv(ALLOW_DANGER, "1")
+    with pytest.raises(OpsError, match=re.escape(f'aliases=["{urn}"]')):
+        imports_of(monkeypatch, with_the_record(urn), (name, "abc", options))
+
+
+def test_two_resources_cannot_import_one_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(OpsError, match="mx and spf both import"):
+        imports_of(monkeypatch, run(), ("mx", "abc", {}), ("spf", "abc", {}))
+
+
+def test_a_record_of_production_cannot_be_imported(monkeypatch: pytest.MonkeyPatch) -> None:
+    ours = run().all(Type.DNS_RECORD)[0]  # The state has its name as its ID.
+    with pytest.raises(OpsError, match="is a part of production"):
+        imports_of(monkeypatch, run(), ("mx", ours.name, {}))
+
+
 # The diff
+
+
+def test_the_history_is_hidden_from_a_diff() -> None:
+    stashes = {
+        request["name"]: request.get("hideDiffs")
+        for request in run().requests
+        if request.get("type") == STASH and request["name"] != "infrastructure"
+    }
+    assert stashes["log"] == ["input", "output"]
+    assert all(stashes.values())
 
 
 def test_no_object_has_an_annotation_that_pulumi_prints_as_many_lines() -> None:

@@ -20,6 +20,9 @@ class StackOutputs:
 
     def __init__(self) -> None:
         self._values: dict[str, pulumi.Input[str]] = {}
+        # The SDK awaits the outputs in this order, and ends the program if one fails. `release`
+        # comes first, so that an error in an output of the operator cannot stop the deploy halfway.
+        pulumi.export("release", None)
 
     def export(self, name: str, value: pulumi.Input[str]) -> None:
         self._values[name] = value
