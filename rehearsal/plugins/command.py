@@ -2,16 +2,15 @@
 
 A changed trigger replaces the resource, and any other change reruns `create` in place. As in the
 official provider (version 1.2.1), each line of output becomes the resource's status, an error has
-the command and all of its output, and Ctrl-C kills the command.
+the command and all of its output, and Ctrl-C kills only the shell. The provider then waits until
+the shell's children have closed their output.
 """
 
 # ruff: noqa: ARG002 - all resources share the same method signatures
 
 import json
-import os
 import re
 import secrets
-import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import IO, Any, ClassVar, Final
@@ -61,13 +60,12 @@ def _run(command: str, inputs: Properties, step: Step) -> Properties:
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        start_new_session=True,  # so that its children can be stopped with it
     )
     with process, ThreadPoolExecutor() as pool:
         stdout, stderr = pool.submit(read, process.stdout), pool.submit(read, process.stderr)
         while wait([stdout, stderr], timeout=0.5).not_done:
             if step.cancelled():
-                os.killpg(process.pid, signal.SIGKILL)
+                process.kill()
     if any(len(line.encode()) > LONGEST_LINE for line in lines):
         raise ProviderError("the official provider would hang at a line of over 64 KB")
     if code := process.returncode:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import subprocess
-from typing import Any
+from typing import Any, Final
 
 import pulumi
 import pytest
@@ -15,6 +16,8 @@ from honeydue.ops.rebuild.images import build_missing
 from honeydue.production.images.images import Images, ImagesArgs
 from honeydue.production.images.request import REQUEST
 from rehearsal.home import REPOSITORY
+from rehearsal.plugins.command import Command
+from rehearsal.plugins.provider import ProviderError, Step
 from tests.support import sample
 from tests.support.provider_outputs import vendor
 from tests.support.recording import Recorded, record
@@ -99,6 +102,50 @@ def test_an_unmounted_secret_is_refused_unless_the_deployed_release_lists_it(
     done = run(workspace, declare(settings, {}, deployed_settings=release))
     assert done.returncode == exit_code
     assert "SECRET_KEY of honeydue:services.admin.build.secrets" in done.stdout + done.stderr
+
+
+PAUSING_DOCKER: Final = """#!/bin/sh
+# A build pauses in a step. Like buildx, it then reports that step, and only after that it pushes.
+if [ "$2" = build ]; then
+  exec 9> ~/building && flock --shared 9 && touch ~/paused
+  until [ -e ~/resume ]; do sleep 0.05; done
+  echo '#5 DONE 60.0s' >&2
+fi
+exec ~/fast/docker "$@"
+"""
+
+
+def test_a_build_pushes_nothing_after_ctrl_c(workspace: Workspace, settings: Settings) -> None:
+    folder, command = workspace.folder, declare(settings, {})
+    (folder / "fast").mkdir()
+    (folder / "bin/docker").rename(folder / "fast/docker")
+    (folder / "bin/docker").write_text(PAUSING_DOCKER)
+    (folder / "bin/docker").chmod(0o755)
+    workspace.prepare()
+    was_killed = False
+
+    def is_cancelled() -> bool:
+        """Cancel during the pause. The provider asks again if the build has survived its kill."""
+        nonlocal was_killed
+        if was_killed:
+            (folder / "resume").touch()
+        was_killed = (folder / "paused").exists()
+        return was_killed
+
+    environment = {REQUEST: command.inputs["environment"][REQUEST]}
+    step = Step(
+        type=command.type, urn=command.urn, id="", old={}, outputs={},
+        new={"create": command.inputs["create"], "environment": environment},
+        is_preview=False, timeout=None,
+        cancelled=is_cancelled, environment=lambda: workspace.environment,
+    )  # fmt: skip
+    with pytest.raises(ProviderError, match="signal: killed"):
+        Command().create(None, step)
+
+    (folder / "resume").touch()
+    with (folder / "building").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Wait until no buildx is left.
+    assert [call for call in workspace.calls if "push=true" in call] == []
 
 
 def test_the_command_that_pulumis_error_quotes_is_short(settings: Settings) -> None:
