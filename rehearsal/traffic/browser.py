@@ -18,9 +18,12 @@ _TEXT: Final = re.compile(r"^text/|javascript|json|xml")
 
 
 def local_urls(state: State, port: int) -> dict[str, str]:
-    """Return the loopback URL of each host that has a record at the fake Cloudflare."""
+    """Return the loopback URL of each host that the fake Cloudflare proxies.
+
+    The zone's other records, such as those for mail, belong to no site.
+    """
     (zone,) = (zone["name"] for zone in state["zones"].values())
-    hosts = sorted({record["name"] for record in state["records"].values()})
+    hosts = sorted({record["name"] for record in state["records"].values() if record["proxied"]})
     return {host: f"http://{host.removesuffix(zone)}localhost:{port}" for host in hosts}
 
 

@@ -7,12 +7,19 @@ from typing import Any, Final
 from werkzeug.test import Client
 from werkzeug.wrappers import Request, Response
 
-from rehearsal.traffic.browser import BrowserGateway
+from rehearsal.traffic.browser import BrowserGateway, local_urls
 
 SITE, LOCAL = "https://admin.example.com", "http://admin.localhost:8080"
 STATE: Final = {
     "zones": {"1": {"name": "example.com"}},
-    "records": {"1": {"name": "admin.example.com"}, "2": {"name": "example.com"}},
+    "records": {
+        "1": {"name": "admin.example.com", "type": "A", "proxied": True},
+        "2": {"name": "example.com", "type": "A", "proxied": True},
+        "3": {"name": "example.com", "type": "MX", "proxied": False},
+        "4": {"name": "s1._domainkey.example.com", "type": "TXT", "proxied": False},
+        "5": {"name": "bounces.example.com", "type": "CNAME", "proxied": False},
+        "6": {"name": "mail.example.com", "type": "A", "proxied": False},
+    },
 }
 
 
@@ -52,3 +59,7 @@ def test_a_host_without_a_dns_record_is_not_forwarded() -> None:
     response = browser(Response(), received).get("/", "http://shop.localhost:8080")
     assert (response.status_code, received) == (404, [])
     assert LOCAL in response.text
+
+
+def test_the_names_of_mail_records_are_not_offered_as_sites() -> None:
+    assert list(local_urls(STATE, 8080)) == ["admin.example.com", "example.com"]
