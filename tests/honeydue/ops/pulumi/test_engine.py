@@ -52,6 +52,32 @@ def test_the_error_of_a_provider_that_lost_its_api_server_names_the_node(
     assert "https:" not in str(error.value)
 
 
+@pytest.mark.parametrize(
+    ("type_", "message"),
+    [
+        (SERVER, "server limit exceeded (resource_limit_exceeded, d1798f30)"),
+        (SERVER, "shared core limit exceeded (resource_limit_exceeded)"),
+        (
+            "hcloud:index/primaryIp:PrimaryIp",
+            "Primary IP limit exceeded\nError code: resource_limit_exceeded",
+        ),
+    ],
+)
+def test_a_limit_of_the_hetzner_account_is_reported_with_the_page_that_lists_all_three(
+    prod: FakeProduction, type_: str, message: str
+) -> None:
+    def fail() -> None:
+        raise OpsError(message)
+
+    prod.lose("honeydue-2")
+    prod.pulumi.during_update, prod.pulumi.failing_urn = fail, urn(type_, "honeydue-2")
+
+    assert prod.ops("rebuild --yes") != 0
+
+    fix = prod.output.partition("limit exceeded")[2].partition("fix: ")[2]
+    assert "docs/trial.md#hetzners-limits" in fix
+
+
 def lose_the_backend_in_a_failing_update(prod: FakeProduction, seconds: float) -> None:
     def fail() -> None:
         until = prod.cluster.clock + seconds

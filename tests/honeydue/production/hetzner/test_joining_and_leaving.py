@@ -159,6 +159,23 @@ def test_a_type_that_the_location_does_not_sell_is_refused_with_one_setting_for_
     assert "EUR 190.47" in messages(ASHBURN, sample.config("cluster.serverType", "cpx31"))
 
 
+def test_the_preview_names_the_accounts_limits_before_a_sixth_server(hetzner: Running) -> None:
+    assert "Limits" not in messages()
+    for number in (1, 2, 3):
+        hetzner.request("POST", "/servers", {"name": f"old-{number}", **BASE})
+    assert "docs/trial.md#hetzners-limits" in messages()
+
+
+def test_a_move_names_the_accounts_limits_although_the_old_servers_are_in_another_project(
+    hetzner: Running,
+) -> None:
+    move = sample.config("move", {"kubeconfig": "old.yaml"})
+    assert "docs/trial.md#hetzners-limits" in messages(move)
+    for name in NODES:
+        make(hetzner, name)
+    assert "Limits" not in messages(move)
+
+
 def test_neither_a_sold_out_type_nor_an_existing_server_of_a_retired_one_is_refused(
     hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
