@@ -22,14 +22,15 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from textwrap import fill, indent
+from textwrap import dedent, fill, indent
 from typing import Final, NamedTuple
 
 import httpx
 from hcloud.servers import Server
 
 from honeydue import __version__
-from honeydue.clients.hetzner import Resource, kind_of
+from honeydue.advice import Step
+from honeydue.clients.hetzner import LIMIT_EXCEEDED, RAISE_LIMITS, Resource, kind_of
 from honeydue.config import overrides, stacks
 from honeydue.config.changes import value
 from honeydue.config.loading import stack_file
@@ -61,9 +62,18 @@ NOT_TESTED: Final = (
 COMMAND_SECONDS: Final = 30 * 60  # A command that hangs must not keep the servers billed.
 WAIT_SECONDS: Final = 180  # for the page to respond, and for deleted resources to disappear
 SLOW_SECONDS: Final = 5
+RESPONSE_SECONDS: Final = 120  # Cloudflare waits for up to 90 s before it reports a dead node.
 _START_OVER: Final = "rm Pulumi.trial.yaml && ops init --stack trial"
 _KEY: Final = re.compile(r"(?=[\w+/]*\d)[\w+/=]{32,}")
 """Matches the keys and tokens that Pulumi generates, which are in no setting."""
+_WARNING: Final = re.compile(
+    r"""
+    ^(?P<indent>\ *)warning:\ .*  #     warning: cx33 in nbg1 is listed as unavailable
+    (\n(?P=indent)\ .*)*          #       fix: …, and further lines that are indented more
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+"""Matches a warning among the diagnostics with which Pulumi's output ends."""
 
 Deletions = dict[str, Callable[[], None]]
 """Resources at a vendor, by their description, each with the call that deletes it."""
@@ -93,7 +103,10 @@ def run(*command: str, must_fail: bool = False) -> str:
         output = log.read()
     if has_hung or bool(process.returncode) != must_fail:
         ending = "timed out" if has_hung else f"exited with {process.returncode}"
-        raise OpsError("\n".join([f"`{' '.join(words)}` {ending}:", *output.splitlines()[-80:]]))
+        what = "\n".join([f"`{' '.join(words)}` {ending}:", *output.splitlines()[-80:]])
+        if LIMIT_EXCEEDED in output:
+            raise OpsError(what, Step(f"{RAISE_LIMITS}, then", "make trial"))
+        raise OpsError(what)
     return output
 
 
@@ -261,7 +274,10 @@ class Trial:
                     page = user.get(f"https://{self.host}")
             except httpx.HTTPError as error:
                 return [repr(error)]
-            return [] if page.text.strip() == text else [f"{page.status_code} {page.text[:100]!r}"]
+            # Cloudflare's Bot Fight Mode adds a script to the page.
+            if page.is_success and text in page.text:
+                return []
+            return [f"{page.status_code} {page.text[:100]!r}"]
 
         if problems := wait_until(find_problems, WAIT_SECONDS):
             raise OpsError(f"the page does not say {text}: {problems[0]}")
@@ -273,7 +289,9 @@ class Trial:
             began = time.monotonic()
             try:
                 with create_client() as user:
-                    response = user.request(method, f"https://{self.host}", timeout=60)
+                    response = user.request(
+                        method, f"https://{self.host}", timeout=RESPONSE_SECONDS
+                    )
                 status = str(response.status_code)
             except httpx.HTTPError as error:
                 status = type(error).__name__
@@ -308,6 +326,20 @@ class Trial:
     def find_leftovers(self) -> list[str]:
         return [*self.find_at_hetzner(), *self.find_at_cloudflare()]
 
+    def find_earlier_trial(self) -> list[str]:
+        """Return what an earlier trial has left.
+
+        Hetzner bills its resources, so an error of Cloudflare is raised only if there are none.
+        """
+        left = list(self.find_at_hetzner())
+        try:
+            left += self.find_at_cloudflare()
+        except OpsError as error:
+            if not left:
+                raise
+            left.append(_describe_unlisted(error))
+        return left
+
     def clean_up(self) -> str:
         """Delete the trial's resources until the vendors list none, and empty its state.
 
@@ -323,7 +355,7 @@ class Trial:
                         with suppress(OpsError):  # It may still be in use, so try again later.
                             delete()
                 except OpsError as error:
-                    found.append(f"whatever could not be listed ({error.what})")
+                    found.append(_describe_unlisted(error))
             return found
 
         if left := wait_until(delete_all, WAIT_SECONDS):
@@ -332,6 +364,19 @@ class Trial:
         with self.stack.editing_the_state() as state:
             state.update(resources=[], pending_operations=[])
         return "nothing of the trial is left at Hetzner or Cloudflare"
+
+
+def _describe_unlisted(error: OpsError) -> str:
+    return f"whatever could not be listed ({error.what})"
+
+
+def show_preview() -> None:
+    """Print the warnings of `pulumi preview`, with their fixes, and the servers' price."""
+    preview = run("pulumi", "preview")
+    for warning in _WARNING.finditer(preview):
+        say(dedent(warning[0]))
+    price = re.search(r"The new servers will cost .*", preview)
+    say(price[0] if price else "Hetzner's prices could not be read.")
 
 
 def perform(title: str, step: Callable[[], str | None], lines: list[str]) -> bool:
@@ -373,14 +418,13 @@ def run_trial(stack: Stack, watch_seconds: int) -> bool:
     trial = Trial(stack, settings, watch_seconds)
     lines: list[str] = []
 
-    if (left := trial.find_leftovers()) or stack.backend.state().resources:
+    if (left := trial.find_earlier_trial()) or stack.backend.state().resources:
         say("An earlier trial has left:\n" + indent("\n".join(left) or "its state", "    "))
         if not affirmed("Has that trial ended, so that this can be deleted?", "make trial"):
             return False
         say(trial.clean_up())
 
-    price = re.search(r"The new servers will cost .*", run("pulumi", "preview"))
-    say(price[0] if price else "Hetzner's prices could not be read.")
+    show_preview()
     if not affirmed("Hetzner bills by the hour. Order them for about an hour?", "make trial"):
         return False
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
+import httpx
 import pytest
 import yaml
 from cryptography import x509
@@ -44,9 +45,21 @@ TOKENS: Final = ("honeydue:hcloudToken", "honeydue:cloudflareToken")
 PRICE: Final = "The new servers will cost EUR 26.97 a month"
 PULUMI: Final = """echo "pulumi $*" >> calls
 case $1 in
-  preview) echo "{price}";;
+  preview) echo "{preview}";;
   up) {up};;
 esac"""
+PREVIEW: Final = f"""\
+ +  pulumi:pulumi:Stack honeydue-trial create warning: K3s v1.31 has reached its end of life
+Diagnostics:
+  pulumi:pulumi:Stack (honeydue-trial):
+    warning: cx33 in nbg1 is listed as unavailable for honeydue-trial-1
+      fix: to order another for honeydue-trial-1, set one of these, and rerun the command:
+           cx43 in nbg1: pulumi config set --path honeydue:cluster.serverType cx43
+    warning: K3s v1.31 has reached its end of life
+    {PRICE}
+
+Resources:
+    + 80 to create"""
 UP: Final = "if grep -q /bin/false Pulumi.trial.yaml; then echo exited with code 1; exit 1; fi"
 REVISIONS: Final = [{"status": word} for word in ("deployed", "deployed", "failed", "deployed")]
 _WITHOUT_SLEEP: Final = SimpleNamespace(**vars(time) | {"sleep": lambda _: None})
@@ -88,8 +101,8 @@ class Accounts:
         document["config"] = with_settings(document["config"], change)
         self.file.write_text(json.dumps(document))
 
-    def on_up(self, script: str) -> None:
-        self.prod.install_tool("pulumi", PULUMI.format(price=PRICE, up=script))
+    def on_up(self, script: str, preview: str = PRICE) -> None:
+        self.prod.install_tool("pulumi", PULUMI.format(preview=preview, up=script))
 
     def add_certificate(self, *hosts: str) -> None:
         builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=test"))
@@ -247,6 +260,71 @@ def test_a_declined_price_orders_nothing(
     assert accounts.calls == ["pulumi preview --stack trial"]
 
 
+def test_the_previews_warnings_and_their_fixes_are_shown_once_before_the_question(
+    accounts: Accounts, capsys: pytest.CaptureFixture[str]
+) -> None:
+    accounts.on_up(UP, preview=PREVIEW)
+    assert accounts.run("no") == 1
+    assert capsys.readouterr().out.splitlines()[:5] == [
+        "warning: cx33 in nbg1 is listed as unavailable for honeydue-trial-1",
+        "  fix: to order another for honeydue-trial-1, set one of these, and rerun the command:",
+        "       cx43 in nbg1: pulumi config set --path honeydue:cluster.serverType cx43",
+        "warning: K3s v1.31 has reached its end of life",
+        PRICE,
+    ]
+
+
+@pytest.mark.parametrize("limit", ["server", "Primary IP", "shared core"])
+def test_a_limit_of_the_account_is_reported_with_the_page_that_lists_all_three(
+    accounts: Accounts, limit: str
+) -> None:
+    refused = f"error: {limit} limit exceeded (resource_limit_exceeded, 971c2996)"
+    accounts.on_up(f"echo '{refused}'; exit 1")
+    assert accounts.run("yes") == 1
+    fix = accounts.report.partition(refused)[2].partition("fix: ")[2]
+    assert "under Limits" in fix
+    assert "docs/trial.md#hetzners-limits" in fix
+    assert "make trial" in fix
+
+
+def test_a_page_to_which_cloudflare_has_added_a_script_passes(accounts: Accounts) -> None:
+    script = "<script>a.src='/cdn-cgi/challenge-platform/scripts/jsd/main.js'</script>"
+
+    @Request.application
+    def page(_: Request) -> Response:
+        return Response(f"{value(read_config(accounts.file), trial.MESSAGE)}\n{script}")
+
+    accounts.prod.network.apps[HOST] = page
+    accounts.run("yes")
+    assert accounts.report.count("passed after") == 9
+
+
+@pytest.mark.parametrize(("status", "text"), [(200, "Goodbye"), (502, "Hello is unreachable")])
+def test_another_page_fails_and_so_does_an_error_that_has_the_word(
+    accounts: Accounts, status: int, text: str
+) -> None:
+    accounts.prod.network.apps[HOST] = Response(text, status)
+    assert accounts.run("yes") == 1
+    assert f"the page does not say Hello: {status}" in accounts.report
+
+
+def test_a_measurement_waits_until_cloudflare_gives_up_on_a_dead_node(
+    accounts: Accounts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send = httpx.HTTPTransport.handle_request
+
+    def respond_after_90_seconds(transport: Any, request: httpx.Request) -> httpx.Response:
+        if (request.method, request.url.host) != ("POST", HOST):
+            return send(transport, request)
+        if request.extensions["timeout"]["read"] <= 90:
+            raise httpx.ReadTimeout("timed out")
+        return httpx.Response(522)
+
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", respond_after_90_seconds)
+    accounts.run("yes")
+    assert "POST: 2 x 522" in accounts.report
+
+
 def test_every_step_and_the_cleanup_leave_alone_what_is_not_the_trials(accounts: Accounts) -> None:
     """PULUMI_STACK is prod. The scripted `pulumi destroy` deletes nothing, so it alone fails."""
     clouds = accounts.clouds
@@ -320,6 +398,31 @@ def test_what_an_outage_has_left_is_reported_and_the_next_run_deletes_it(
     assert (accounts.run("no"), accounts.snapshot()) == (1, left), "that trial may still be running"
     accounts.run("y", "no")
     assert accounts.snapshot() == before
+
+
+def test_a_second_run_deletes_the_servers_while_cloudflare_is_still_down(
+    accounts: Accounts, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before, apps = accounts.snapshot(), accounts.prod.network.apps
+    accounts.create_the_trial()
+    left, cloudflare = accounts.snapshot(), apps.pop(CLOUDFLARE)
+    assert (accounts.run("no"), accounts.snapshot()) == (1, left)
+
+    assert accounts.run("yes") == 1
+    assert [kind for kind in KINDS if accounts.snapshot()[kind]] == []
+    assert "Cloudflare" in capsys.readouterr().err
+    assert accounts.calls == [], "no new trial begins"
+
+    apps[CLOUDFLARE] = cloudflare
+    accounts.run("yes", "no")
+    assert accounts.snapshot() == before
+
+
+def test_an_outage_of_cloudflare_is_not_taken_for_an_earlier_trial(
+    accounts: Accounts, capsys: pytest.CaptureFixture[str]
+) -> None:
+    del accounts.prod.network.apps[CLOUDFLARE]
+    assert "Cloudflare" in refusal(accounts, capsys)
 
 
 def test_a_second_trial_does_not_begin_with_the_first_ones_crash(accounts: Accounts) -> None:
