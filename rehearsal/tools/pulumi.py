@@ -1,4 +1,4 @@
-"""Installs the Pulumi CLI and providers, and chooses between official and fake providers."""
+"""Installs the Pulumi CLI and providers, and chooses between official and fake parts."""
 
 import os
 import re
@@ -26,6 +26,8 @@ BUILT_FROM: Final = "built-from"
 """The name of the file that marks a Pulumi plugin as locally built and holds its version."""
 VENDORS: Final = frozenset({"hcloud", "cloudflare"})
 """The providers that are faked by default. The fake APIs are untested with the official ones."""
+_HOST: Final = "pulumi-language-python"
+_RESET: Final = "  fix: make reset\n  then rerun the command"
 
 
 def install(home: Home, *beside: Part) -> None:
@@ -36,13 +38,21 @@ def install(home: Home, *beside: Part) -> None:
     home.programs.mkdir(parents=True, exist_ok=True)
     make(PULUMI, *beside)
     for program in PULUMI.bin.iterdir():
-        _place(program, home.programs)
-    if not (PULUMI.bin / "pulumi-language-python").exists():  # only the official release has it
+        if program.name != _HOST:
+            _place(program, home.programs)
+    if _uses_official_host(home):
+        _place(PULUMI.bin / _HOST, home.programs)
+    else:
         server = Path(__file__).with_name("language_host.py")
         script = PULUMI.bin / "pulumi-language-python-exec"
         # -P keeps this directory off the module search path.
         host = f'#!/bin/sh\nexec "{sys.executable}" -P "{server}" "{script}" "$@"\n'
-        replace_file(home.programs / "pulumi-language-python", host, 0o755)
+        replace_file(home.programs / _HOST, host, 0o755)
+
+
+def _uses_official_host(home: Home) -> bool:
+    """Return False after `choose_fakes`, or if the CLI was built: only a release has the host."""
+    return (PULUMI.bin / _HOST).exists() and not serve.read(home).get("fakes")
 
 
 def _place(program: Path, folder: Path) -> None:
@@ -75,7 +85,21 @@ def _chosen_fakes(home: Home) -> set[str]:
     The `docker` provider is always faked, because the official one would query the registry host in
     the image's name instead of the rehearsal's local registry.
     """
-    return {"docker", *serve.read(home).get("plugins", VENDORS)}
+    saved = serve.read(home)
+    if saved.get("fakes"):
+        return set(PACKAGES)
+    return {"docker", *saved.get("plugins", VENDORS)}
+
+
+def choose_fakes(home: Home) -> None:
+    """Use the fake Python host and only fake providers until `make reset`.
+
+    Call this before `install`. Raises RehearsalError if an official provider has been used.
+    """
+    if set(serve.read(home).get("plugins", PACKAGES)) != set(PACKAGES):
+        raise RehearsalError(f"the existing rehearsal uses official providers\n{_RESET}")
+    serve.place(home)  # It records the directory's format.
+    serve.write(home, {"fakes": True})
 
 
 def choose_official_vendors(home: Home, environment: Mapping[str, str]) -> None:
@@ -83,11 +107,11 @@ def choose_official_vendors(home: Home, environment: Mapping[str, str]) -> None:
 
     Call this after `install_plugins`. Raises RehearsalError if they cannot be used.
     """
-    fakes = serve.read(home).get("plugins", {})
-    if VENDORS.intersection(fakes):
+    saved = serve.read(home)
+    fakes = saved.get("plugins", {})
+    if saved.get("fakes") or VENDORS.intersection(fakes):
         raise RehearsalError(
-            "the existing rehearsal uses the fake hcloud and cloudflare providers\n"
-            "  fix: make reset\n  then rerun the command"
+            f"the existing rehearsal uses the fake hcloud and cloudflare providers\n{_RESET}"
         )
     _download(home, environment, VENDORS)
     if not all(_plugin(home, package).exists() for package in VENDORS):
@@ -129,6 +153,11 @@ def _download(home: Home, environment: Mapping[str, str], packages: Iterable[str
             subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)
 
 
+def uses_official_parts(home: Home) -> bool:
+    """Return True if the Python host or any provider is the official one."""
+    return _uses_official_host(home) or len(without_official_plugin(home)) < len(PACKAGES)
+
+
 def describe(home: Home) -> dict[str, str]:
     """Report which parts of Pulumi (CLI, providers, language host) are official or fake."""
     official = [f"CLI {PULUMI_VERSION}"]
@@ -138,7 +167,7 @@ def describe(home: Home) -> dict[str, str]:
             source = _plugin(home, package).with_name(BUILT_FROM)
             version = f"{source.read_text()} (built)" if source.exists() else f"v{_sdk(package)}"
             official.append(f"{package} {version}")
-    if (PULUMI.bin / "pulumi-language-python").exists():
+    if _uses_official_host(home):
         official.append("the Python host")
     else:
         faked.append("the Python host")
