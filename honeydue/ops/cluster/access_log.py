@@ -9,7 +9,8 @@ from typing import NamedTuple
 from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes.objects import created, name_of
-from honeydue.health.requests import client_address
+from honeydue.health.requests import client_address, read_access_log
+from honeydue.health.urls import CHECK_CONTENT_TYPE
 
 
 class RequestLine(NamedTuple):
@@ -40,6 +41,19 @@ def format_request(line: str, pods: Mapping[str, Pod]) -> RequestLine | None:
         text = f"{response} {entry['RequestMethod']} {target} {client_address(entry)}"
         return RequestLine(name, text, url)
     return None
+
+
+def is_a_successful_check(line: str) -> bool:
+    """Return True for one of our own requests, such as the heartbeat's, that has succeeded.
+
+    That includes a 401 or 403 that reached no pod, which a middleware returns on purpose.
+    """
+    if CHECK_CONTENT_TYPE not in line:  # This is faster than parsing each line again.
+        return False
+    request = next(read_access_log(line), None)
+    if not (request and request.mark and request.was_served):
+        return False
+    return request.status < 400 or request.status in (401, 403)
 
 
 def format_time(at: datetime) -> str:

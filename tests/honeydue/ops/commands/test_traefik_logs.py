@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from honeydue.clients.kubernetes.client import SYSTEM
+from honeydue.health.urls import request_headers
 from tests.support.fake_cluster import ago
 from tests.support.fake_production import HOST, FakeProduction
 from tests.support.fake_workloads import add_log, in_state
@@ -69,3 +70,49 @@ def test_a_request_that_reached_no_pod_shows_its_host(prod: FakeProduction) -> N
 @pytest.mark.parametrize("pattern", ["x2k9p", f"{HOST}/api/tasks"])
 def test_grep_finds_a_request_by_its_pod_or_its_url(prod: FakeProduction, pattern: str) -> None:
     assert POD in show(prod, f"--grep {pattern}")
+
+
+@pytest.mark.parametrize("pattern", [r"\s500\s", r"x2k9p\s+500", r"^\d\d:.*GET", "^500"])
+def test_grep_searches_the_line_that_is_printed(prod: FakeProduction, pattern: str) -> None:
+    assert POD in show(prod, f"--grep {pattern}", DownstreamStatus=500)
+    assert POD not in show(prod, r"--grep \s401\s", DownstreamStatus=500)
+
+
+def test_the_note_about_older_lines_fits_in_one_line(prod: FakeProduction) -> None:
+    note = show(prod, "--grep nothing")
+    assert note.endswith("Older lines may be gone.")
+    assert len(note) <= 80
+
+
+OWN_CHECK = {"request_Content-Type": request_headers()["Content-Type"]}
+
+
+@pytest.mark.parametrize("options", ["", "--since 1h"])
+@pytest.mark.parametrize(
+    "fields",
+    [{}, {"DownstreamStatus": 307}, {"DownstreamStatus": 401, "ServiceAddr": ""}],
+    ids=["ok", "redirect", "basicAuth"],
+)
+def test_our_own_checks_that_succeeded_are_only_counted(
+    prod: FakeProduction, options: str, fields: dict[str, object]
+) -> None:
+    show(prod, options, **OWN_CHECK, **fields)
+    assert "GET" not in prod.output
+    assert "Left out 1 successful check" in prod.output
+    assert "GET" in show(prod, options, **fields), "a user's request is always shown"
+    assert "Left out" not in prod.output
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        *({"DownstreamStatus": status} for status in (401, 404, 499, 500)),
+        *({"DownstreamStatus": status, "ServiceAddr": ""} for status in (404, 429, 503)),
+        {"OriginStatus": 0, "downstream_Content-Length": "9"},  # The response was cut off.
+    ],
+    ids=str,
+)
+def test_our_own_checks_that_failed_are_shown(
+    prod: FakeProduction, fields: dict[str, object]
+) -> None:
+    assert "GET" in show(prod, **OWN_CHECK, **fields)
