@@ -14,6 +14,7 @@ from uv import find_uv_bin
 from honeydue.advice import rerun
 from honeydue.errors import OpsError
 from honeydue.local import installation, processes, uv_project
+from honeydue.ops.setup import envrc
 
 PACKAGE: Final = Path(__file__).parents[2]
 """Only a wheel has `docs/` and `requirements.lock` in it. scripts/build_hooks.py adds them."""
@@ -49,8 +50,9 @@ def create(folder: Path) -> None:
         if uv.wait():
             again = rerun(how=". A private Git URL needs SSH or a credential helper")
             raise OpsError("uv could not install the project, for the reason above", again)
+    envrc.write_if_missing(folder)
     print("Wrote the project. Describe your services in its Pulumi.prod.yaml, then run:")
-    print(f"    cd {name} && git init && source .venv/bin/activate")
+    print(f"    cd {name} && git init && source .envrc")
     if os.environ.get("UV_PROJECT_ENVIRONMENT"):  # A later `uv sync` would not reach .venv.
         print("    unset UV_PROJECT_ENVIRONMENT")
     print("    ops install-pulumi && pulumi login && ops init")
