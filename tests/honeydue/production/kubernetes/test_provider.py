@@ -53,7 +53,9 @@ def test_only_temporary_copies_of_this_clusters_admin_kubeconfig_are_deleted(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     ours, theirs = (b"client-key-data: " + base64.b64encode(key) for key in (b"ours", b"theirs"))
     kept = {"kubeconfig1": theirs, "kubeconfig2": b"\xff", "saved-kubeconfig": ours}
-    for name, content in {**kept, "kubeconfig3": ours}.items():
+    for name in ("kubeconfig", "kubeconfig.yaml", "kubeconfig-prod", "kubeconfig2.yaml"):
+        kept[name] = ours
+    for name, content in {**kept, "kubeconfig3": ours, "kubeconfig2948171635": ours}.items():
         (tmp_path / name).write_bytes(content)
     remove_copies("ours")
     assert {file.name for file in tmp_path.iterdir()} == kept.keys()
