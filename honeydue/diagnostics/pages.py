@@ -96,6 +96,7 @@ class _References(HTMLParser):
     def __init__(self, page: httpx.URL) -> None:
         super().__init__()
         self.urls: list[httpx.URL] = []
+        self._page = page
         self._base = page
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
@@ -107,8 +108,18 @@ class _References(HTMLParser):
         with suppress(httpx.InvalidURL, ValueError):  # A browser ignores an invalid URL too.
             if tag == "base":
                 self._base = self._base.join(reference)
-            elif _is_loaded(tag, attributes):
+            elif _is_loaded(tag, attributes) and not self._is_a_placeholder(reference):
                 self.urls.append(self._base.join(reference).copy_with(fragment=None))
+
+    def _is_a_placeholder(self, reference: str) -> bool:
+        """Return True for a reference such as `#`, which names no file or only the page itself.
+
+        A script may replace it later, for example with the style sheet of a theme.
+        """
+        without_fragment = reference.partition("#")[0]
+        if without_fragment in ("", "?"):
+            return True
+        return self._base.join(without_fragment) == self._page.copy_with(query=None, fragment=None)
 
 
 def _is_loaded(tag: str, attributes: dict[str, str]) -> bool:

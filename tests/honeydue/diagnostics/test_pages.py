@@ -113,6 +113,27 @@ def test_only_a_missing_script_or_style_sheet_fails(site: Site, html: str) -> No
     assert smoke_test.judge(urls.check([site.check]), {}) == []
 
 
+@pytest.mark.parametrize("query", ["", "?lang=de"])
+@pytest.mark.parametrize(
+    "html",
+    [
+        '<link id="theme" rel="stylesheet" href="#">',
+        '<link rel="preload" as="style" href=" #dark "><script src="#"></script>',
+        '<base href="/404/"><link rel="stylesheet" href="#"><link rel="stylesheet" href="?">',
+        '<link rel="stylesheet" href="?#"><link rel="stylesheet" href="."><script src=/shop/#x>',
+    ],
+)
+def test_a_placeholder_for_a_file_is_not_missing(site: Site, html: str, query: str) -> None:
+    site.html = html
+    check = replace(site.check, url=site.check.url + query)
+    assert smoke_test.judge(urls.check([check]), {}) == []
+
+
+def test_a_file_that_differs_from_the_page_only_by_its_query_is_requested(site: Site) -> None:
+    site.html = '<link rel="stylesheet" href="?custom-css=1">'
+    assert "needs /shop/, which returns HTML instead" in urls.check([site.check])[0].error
+
+
 def test_the_page_after_a_redirect_is_loaded(site: Site) -> None:
     site.html = '<script src="404.js"></script>'
     assert "/shop/404.js" in urls.check([UrlCheck("admin", f"{site.url}/")])[0].error
