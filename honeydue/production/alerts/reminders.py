@@ -17,7 +17,7 @@ from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health.expiry import Reminder
 from honeydue.health.records import is_ours
-from honeydue.production.cloudflare.check_zone import Owner, find_other_hosts
+from honeydue.production.cloudflare.check_zone import Owner, find_other_origins
 
 ANNOTATION: Final = "honeydue.com/reminders"
 """The heartbeat's annotation, from which a run without Cloudflare takes the last reminders."""
@@ -52,7 +52,7 @@ def find_reminders(
         fix = f"delete the old servers and their DNS records, then: {remove} && {deploy}"
         return [Reminder(str(moved + CLEAN_UP_AFTER), "the move", "not cleaned up", cause, fix)]
     owner = Owner(infrastructure.cluster_name(stack), stack)
-    if not hosts or find_other_hosts(records, owner, hosts, infrastructure.zone):
+    if not hosts or find_other_origins(records, owner, hosts, infrastructure.zone):
         return []
     cause = "honeydue:dns.ssl is flexible, so passwords cross the internet unencrypted. "
     cause += "No other host in the zone needs that mode"

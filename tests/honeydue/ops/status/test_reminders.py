@@ -75,6 +75,27 @@ def test_flexible_is_reported_unless_another_host_needs_it(
     assert ["dns.ssl strict" in fix for fix in reported(prod)] == [True] * (not is_needed)
 
 
+@pytest.mark.parametrize(
+    ("kind", "content", "is_needed"),
+    [
+        ("AAAA", "100::", False),
+        ("AAAA", "0100:0::1", False),
+        ("A", "192.0.2.0", False),
+        ("A", "192.0.2.1", False),
+        ("CNAME", HOST, False),
+        ("CNAME", "shops.vendor.net", True),
+        ("AAAA", "2001:db8::100", True),
+    ],
+)
+def test_a_name_that_only_redirects_does_not_need_flexible(
+    prod: FakeProduction, kind: str, content: str, is_needed: bool
+) -> None:
+    prod.edit({"honeydue:dns.ssl": "flexible"})
+    record = {"name": "web", "type": kind, "content": content, "ttl": 1, "proxied": True}
+    prod.clouds.request("POST", RECORDS, **record)
+    assert ["dns.ssl strict" in fix for fix in reported(prod)] == [True] * (not is_needed)
+
+
 def test_a_run_without_cloudflare_keeps_the_deployed_reminders(prod: FakeProduction) -> None:
     prod.edit({"honeydue:dns.ssl": "flexible"})
     deployed = for_the_pod(prod)
