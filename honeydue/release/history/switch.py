@@ -42,6 +42,10 @@ class Switch(Stored):
     """The old database's new name. Empty if there is none to keep."""
     follows_another: bool = False
     """True if it has superseded an unfinished switch that may have replaced the data."""
+    follows_the_vendor: bool = False
+    """True if it has superseded a restore at the vendor, which may have rewound the old IDs."""
+    skips: dict[str, int] = Field(default_factory=dict)
+    """The target of each sequence whose old value is unknown, so that a rerun skips no further."""
     awaits_a_deploy: bool = False
     """True after `--force-end`. A deploy may then end it, and continues from `revision`."""
 

@@ -318,5 +318,173 @@ def test_a_sequence_that_cannot_be_advanced_is_named_and_stops_nothing(
 
     assert prod.ops(SWITCH) == 0
 
-    assert "could not be advanced: public.a, public.c" in " ".join(prod.output.split())
+    assert list_not_advanced(prod) == "public.a"
     assert (notes_in(server, "app"), next_value(server, "b")) == ("restored", 6)
+    assert next_value(server, "c") == 100_001, "its old value may not be read"
+
+
+# Sequences whose old value is unknown
+
+AT_THE_VENDOR: Final = f"database switch --to {GOOD} --yes"
+SIGN_UP: Final = "INSERT INTO users DEFAULT VALUES RETURNING id"
+
+
+def in_live(server: Postgres, sql: str) -> str:
+    return server.query(sql, database="app", user=ROLE)
+
+
+def list_not_advanced(prod: FakeProduction) -> str:
+    return " ".join(re.findall(r"(?s)were not advanced: (.*?)fix:", prod.output)[0].split())
+
+
+def switch_at_the_vendor(prod: FakeProduction) -> None:
+    assert prod.ops(AT_THE_VENDOR) == 0
+    assert prod.ops(AT_THE_VENDOR, piped=["yes"]) == 0
+
+
+def test_after_a_restore_at_the_vendor_no_new_user_gets_a_lost_users_id(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    in_live(server, f"CREATE TABLE users (id bigserial); {SIGN_UP}")
+    server.admin(f"CREATE DATABASE earlier TEMPLATE app OWNER {ROLE}")
+    assert in_live(server, SIGN_UP) == "2"
+    assert prod.ops(AT_THE_VENDOR) == 0
+    assert prod.ops(AT_THE_VENDOR, piped=["no"]) == 1
+    assert in_live(server, "SELECT last_value FROM users_id_seq") == "2"
+    server.admin("DROP DATABASE app")
+    server.admin("ALTER DATABASE earlier RENAME TO app")
+
+    assert prod.ops(AT_THE_VENDOR, piped=["yes"]) == 0
+
+    assert in_live(server, SIGN_UP) == "100002"
+    assert "warning" not in prod.output
+
+
+def test_each_sequence_skips_100_000_values_or_half_of_what_is_left(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    odd = '"Shop"."it\'s ""$$(odd)"" %s\\ <ü>"'
+    in_live(
+        server,
+        f"""CREATE SCHEMA "Shop"; CREATE SEQUENCE {odd}; SELECT setval($_${odd}$_$, {2**60 + 1});
+        CREATE SEQUENCE unused; CREATE SEQUENCE tens INCREMENT 10; SELECT nextval('tens');
+        CREATE SEQUENCE down INCREMENT -1; SELECT setval('down', -7);
+        CREATE SEQUENCE countdown INCREMENT -2 MINVALUE 0 MAXVALUE 100;
+        SELECT setval('countdown', 80);
+        CREATE SEQUENCE small AS smallint; SELECT setval('small', 767);
+        CREATE SEQUENCE late; SELECT setval('late', {2**63 - 11});
+        CREATE TABLE kinds (id smallint GENERATED ALWAYS AS IDENTITY);
+        CREATE SEQUENCE wide; CREATE TABLE narrow (id smallint DEFAULT nextval('wide'));
+        CREATE TABLE shrunk (id serial); ALTER TABLE shrunk ALTER id TYPE smallint""",
+    )
+
+    switch_at_the_vendor(prod)
+
+    expected = {
+        odd: 2**60 + 100_002,
+        "unused": 100_001,
+        "tens": 1_000_011,
+        "down": -100_008,
+        "countdown": 38,
+        "small": 16_768,
+        "late": 2**63 - 5,
+        **dict.fromkeys(("kinds_id_seq", "wide", "shrunk_id_seq"), 16_384),
+    }
+    assert {name: next_value(server, name) for name in expected} == expected
+    assert "warning" not in prod.output
+
+
+def test_a_sequence_that_cannot_skip_is_left_alone_and_named(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    in_live(
+        server,
+        """CREATE SEQUENCE cycling CYCLE; CREATE SEQUENCE plain;
+        CREATE SEQUENCE spent MAXVALUE 9; SELECT setval('spent', 8)""",
+    )
+    of_an_admin = f"""CREATE SEQUENCE read_only; GRANT SELECT, USAGE ON read_only TO {ROLE};
+        CREATE SEQUENCE unreadable; GRANT USAGE ON unreadable TO {ROLE};
+        CREATE SCHEMA vendor; CREATE SEQUENCE vendor.audit"""
+    server.query(of_an_admin, database="app", user="postgres")
+
+    switch_at_the_vendor(prod)
+
+    expected = {"cycling": 1, "read_only": 1, "spent": 9, "unreadable": 1}
+    assert list_not_advanced(prod) == ", ".join(f"public.{name}" for name in expected)
+    assert {name: next_value(server, name) for name in expected} == expected
+    assert next_value(server, "plain") == 100_001
+
+
+def test_only_the_sequence_that_a_migration_has_renamed_skips(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    run_in_both(server, f"CREATE TABLE users (id serial); CREATE SEQUENCE bills; {SIGN_UP}")
+    migration = "ALTER SEQUENCE users_id_seq RENAME TO people_id_seq; SELECT setval('bills', 7)"
+    in_live(server, f"{migration}; {SIGN_UP}")
+
+    assert prod.ops(SWITCH) == 0
+
+    assert (in_live(server, SIGN_UP), next_value(server, "bills")) == ("100002", 8)
+    assert "warning" not in prod.output
+
+
+def test_the_sequences_skip_if_the_old_database_was_dropped(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    run_in_both(server, "CREATE TABLE users (id serial)")
+    server.admin("DROP DATABASE app")
+    assert prod.ops(SWITCH) == 0
+    assert in_live(server, SIGN_UP) == "100001"
+
+
+def test_the_sequences_skip_if_the_vendor_may_have_rewound_the_old_database(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    run_in_both(server, "CREATE TABLE users (id serial)")
+    in_live(server, "SELECT setval('users_id_seq', 500000)")
+    assert prod.ops(AT_THE_VENDOR) == 0
+    damaged.kill_at("mark", 3)
+
+    assert prod.ops(SWITCH) == 0
+
+    assert in_live(server, SIGN_UP) == "600001"
+
+
+@pytest.mark.parametrize("marks", [3, 4, 5], ids=["confirmed", "about to skip", "ready to start"])
+def test_a_resumed_switch_at_the_vendor_skips_once(
+    prod: FakeProduction, damaged: Damaged, server: Postgres, marks: int
+) -> None:
+    in_live(server, "CREATE TABLE users (id smallserial)")
+    assert prod.ops(AT_THE_VENDOR) == 0
+    damaged.kill_at("mark", marks, AT_THE_VENDOR, piped=["yes"])
+    damaged.install_redis(rdb="exit 1")
+    prod.ops(AT_THE_VENDOR)
+    damaged.install_redis()
+
+    if damaged.program.history.switch:
+        assert prod.ops(AT_THE_VENDOR) == 0
+
+    assert in_live(server, SIGN_UP) == "16384"
+
+
+def test_a_switch_whose_rename_was_refused_skips_once(
+    prod: FakeProduction, server: Postgres
+) -> None:
+    server.query("CREATE TABLE users (id smallserial)", database="restored", user=ROLE)
+    with session(server, "metabase", "restored"):
+        assert prod.ops(SWITCH) == 4
+    assert prod.ops(SWITCH) == 0
+    assert in_live(server, SIGN_UP) == "16384"
+
+
+@pytest.mark.parametrize("option", ["--abort", "--force-end --allow-danger"])
+def test_no_sequence_skips_when_a_switch_is_given_up_or_ended(
+    prod: FakeProduction, server: Postgres, option: str
+) -> None:
+    in_live(server, "CREATE TABLE users (id serial)")
+    assert prod.ops(AT_THE_VENDOR) == 0
+
+    assert prod.ops(f"database switch {option} --yes", piped=["yes"]) == 0
+
+    assert in_live(server, SIGN_UP) == "1"
+    assert ("ids-after-a-restore" in prod.output) == (option != "--abort")
