@@ -66,3 +66,23 @@ def test_only_lost_rows_fail_a_job_by_its_policy() -> None:
             rules[job.name] = policy["rules"]
     codes = {"containerName": "record", "operator": "In", "values": [Exit.LOST_ROWS]}
     assert rules == {"database-verify": [{"action": "FailJob", "onExitCodes": codes}]}
+
+
+def test_each_restore_test_gets_only_its_own_tables_that_may_shrink() -> None:
+    listed = ["codes", "auth.a:$(b)", "PARTNER_URL:sessions", "REMOVED_URL:tokens"]
+    recording = declared(
+        sample.config("secrets.PARTNER_URL", "postgres://partner:password@db.partner.net/partner"),
+        sample.config("database.others", {"PARTNER_URL": True}),
+        sample.config("database.backups.mayShrink", listed),
+    )
+    given = {}
+    for job in recording.all("CronJob"):
+        pod = job.inputs["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+        for container in (*pod["initContainers"], *pod["containers"]):
+            variables = {entry["name"]: entry["value"] for entry in container["env"]}
+            if "MAY_SHRINK" in variables:
+                given[job.name, container["name"]] = variables["MAY_SHRINK"]
+    assert given == {
+        ("database-verify", "test"): "codes\nauth.a:$$(b)",
+        ("database-verify.PARTNER_URL", "test"): "sessions",
+    }
