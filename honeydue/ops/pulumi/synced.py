@@ -9,6 +9,7 @@ from honeydue.errors import OpsError
 from honeydue.local import installation, uv_project
 from honeydue.ops.terminal import note
 from honeydue.release.history.history import History
+from honeydue.release.planning.targets import is_recovering
 
 
 def warn_if_unsynced(folder: Path) -> None:
@@ -23,16 +24,6 @@ def require_for_a_deploy(folder: Path, history: History) -> None:
 
     A sync takes time and needs a package index, so it must not delay a recovery.
     """
-    if uv_project.find_unsynced(folder) and not _is_recovering(history):
+    if uv_project.find_unsynced(folder) and not is_recovering(history):
         what = "the project is not synced with its uv.lock, so the deploy would use other code"
         raise OpsError(what, installation.sync_command())
-
-
-def _is_recovering(history: History) -> bool:
-    """Return True if no deploy has succeeded since a rollback, a rebuild or a switch began."""
-    for run in reversed(history.revisions):
-        if run.action in ("rollback", "rebuild"):
-            return True
-        if run.action == "deploy" and run.is_deployed:
-            break
-    return bool(history.switch)
