@@ -4,7 +4,9 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-MISSING: Final = "CHANGE_ME"
+from honeydue.config.models import validators
+
+MISSING: Final = validators.MISSING
 _GIVEN_TO_PODS: Final = (
     r"honeydue:(environment|services\..*\b("
     r"environment|args|text|entrypoint|command|preDeploy(?=\[)|address|value))\b"

@@ -16,6 +16,7 @@ from honeydue.config.loading.parsing import parse
 from honeydue.config.models.settings import Settings
 from honeydue.errors import OpsError
 from tests.support.sample import (
+    FOREIGN,
     GONE,
     Change,
     both,
@@ -242,9 +243,9 @@ def test_a_number_in_a_merged_map_needs_quotes_too(tmp_path: Path) -> None:
 def test_a_placeholder_is_refused_unless_the_release_is_a_stored_one(path: str, text: str) -> None:
     (problem,) = problems(config(path, text))
     assert (problem.setting, problem.cause) == (f"honeydue:{path}", "is still a placeholder")
-    assert ("--type string" in format_fix(problem.fix)) != (
-        "--secret" in format_fix(problem.fix)
-    ), "both keep the text"
+    section, name = path.split(".")
+    words = f"--secret {name}" if section == "secrets" else f"{name}=VALUE"
+    assert problem.fix[0].command == f"ops config set {words}"
     assert settings(config(path, text))
 
 
@@ -293,3 +294,65 @@ def test_a_placeholder_is_refused_in_a_service_too(change: Change) -> None:
 )
 def test_a_comment_an_example_in_a_file_and_a_command_are_no_placeholders(change: Change) -> None:
     assert not problems(change)
+
+
+@pytest.mark.parametrize(
+    ("change", "setting"),
+    [
+        (env("EMAIL_PORT", "25"), "environment.EMAIL_PORT"),
+        (env("EMAIL_PORT", "465"), "environment.EMAIL_PORT"),
+        (config("secrets.worker-EMAIL_PORT", "465"), "secrets.worker-EMAIL_PORT"),
+        (
+            with_service("admin", environment={"EMAIL_HOST": "smtp.a.net", "EMAIL_PORT": "465"}),
+            "services.admin.environment.EMAIL_PORT",
+        ),
+    ],
+)
+def test_a_mail_port_that_hetzner_blocks_is_refused(change: Change, setting: str) -> None:
+    (problem,) = problems(change)
+    assert problem.setting == f"honeydue:{setting}"
+    assert "Hetzner blocks" in problem.cause
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_service("worker", egress=[25]),
+        env("EMAIL_HOST", None),
+        both(
+            env("EMAIL_HOST", "relay"),
+            with_service("relay", image=FOREIGN, port=8025, expose=[25]),
+            with_service("api", calls=["relay"]),
+        ),
+    ],
+    ids=["Hetzner has unblocked it", "no mail is sent", "the server is in the cluster"],
+)
+def test_a_mail_port_that_is_not_blocked_passes(change: Change) -> None:
+    assert not problems(env("EMAIL_PORT", "25"), change)
+
+
+@pytest.mark.parametrize(
+    ("change", "entry"),
+    [
+        (with_service("api", environment={"DEMO_EMAIL": "demo@example.com"}), "DEMO_EMAIL"),
+        (with_service("api", build={"args": {"HINT": "you@example.com"}}), "HINT"),
+        (env("DENIED", "mailinator.com|example.com"), "DENIED"),
+        (
+            with_service("api", files={"/a": {"text": "banner: Change-me often"}}),
+            'services.api.files["/a"].text',
+        ),
+    ],
+)
+def test_a_value_that_only_looks_like_a_placeholder_can_be_listed(
+    change: Change, entry: str
+) -> None:
+    (problem,) = problems(change)
+    assert f"add {entry} to the list honeydue:public" in str(problem)
+    assert not problems(change, config("public", [entry]))
+
+
+@pytest.mark.parametrize("place", ["environment", "services.api.environment"])
+def test_the_value_that_init_asks_for_cannot_be_listed(place: str) -> None:
+    (problem,) = problems(config(f"{place}.MAPS_KEY", "CHANGE_ME"), config("public", ["MAPS_KEY"]))
+    assert "placeholder" in problem.cause
+    assert "honeydue:public" not in str(problem)

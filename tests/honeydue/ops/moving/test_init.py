@@ -43,7 +43,7 @@ def test_it_warns_of_a_secret_key_that_a_plain_init_may_have_generated(
     new: FakeProduction, old: Path
 ) -> None:
     assert new.ops(f"init --from {old}", piped=ANSWERS) == 0
-    assert "config set --secret --path honeydue:secrets.SECRET_KEY" in new.output
+    assert "ops config set --secret SECRET_KEY" in new.output
 
 
 def test_it_advises_pulumi_up_only_after_the_services_are_described(

@@ -260,7 +260,7 @@ def test_an_imported_name_is_a_variable_or_a_secret_but_never_both(new: FakeProd
     init(new, "WELCOME=hello\nTOKEN_EXPIRY_DAYS=3\nDB_PORT=6543\nDEBUG=true # for now")
     assert {"WELCOME", "TOKEN_EXPIRY_DAYS", "DEBUG"} <= new.setting("honeydue:secrets").keys()
     assert new.setting("honeydue:environment.DB_PORT") == "6543"
-    assert "config set --secret --path honeydue:secrets.DEBUG" in new.output
+    assert "ops config set --secret DEBUG" in new.output
 
 
 def test_a_public_variable_is_imported_where_its_service_sets_it(new: FakeProduction) -> None:
