@@ -40,6 +40,22 @@ def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
 
 
 @pytest.mark.gate
+def test_the_host_runs_pip_list_which_must_not_look_for_a_newer_pip(
+    tmp_path: Path, programs: Path
+) -> None:
+    (tmp_path / "modules").mkdir()
+    (tmp_path / "modules/pip.py").write_text(f"""
+import os, sys
+with open({str(tmp_path / "call")!r}, "w") as call:
+    print(os.environ.get("PIP_DISABLE_PIP_VERSION_CHECK"), *sys.argv[1:], file=call)
+print("[]")
+""")
+    modules = str(tmp_path / "modules")
+    assert "it runs" in preview(tmp_path, programs, PROJECT, "print('it runs')", PYTHONPATH=modules)
+    assert (tmp_path / "call").read_text() == "1 list --format json\n"
+
+
+@pytest.mark.gate
 def test_only_a_newer_cli_gets_a_message_with_a_fix(tmp_path: Path, programs: Path) -> None:
     assert f"v{versions.PULUMI_CLI}" == binaries.PULUMI_VERSION
     program = """
