@@ -24,6 +24,7 @@ from honeydue.release.history import store
 from honeydue.release.history.history import History
 from honeydue.release.preflight.prepare import RunRequest
 from tests.support import releases
+from tests.support.fake_production import FakeProduction
 from tests.support.minimal_stack import Production
 
 
@@ -309,3 +310,14 @@ def test_text_is_written_byte_for_byte(text: str, after: str, tmp_path: Path) ->
     settings.file.write_text(f"config:\n  honeydue:b:\n    new: x{after}    old: |+\n      y\n\n")
     settings.set("honeydue:b.new", text)
     assert settings.written() == {"honeydue:b": {"new": text, "old": "y\n\n"}}
+
+
+def test_the_history_is_decoded_once_for_each_export(prod: FakeProduction) -> None:
+    stack = prod.stack
+    first = stack.history()
+    prod.deploy("aaaaaaa", "bbbbbbb")
+    assert stack.history() is first
+
+    stack.backend.clear_cache()
+
+    assert [revision.commit for revision in stack.history().revisions] == ["aaaaaaa", "bbbbbbb"]
