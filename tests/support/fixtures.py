@@ -7,8 +7,11 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from pathlib import Path
 
+import httpx
+import httpx2
 import pytest
 
 from rehearsal.clouds.cloudflare import FakeCloudflare
@@ -24,6 +27,18 @@ from tests.support.machines import machine, real_keys, user_data
 from tests.support.ports import free_port
 from tests.support.program import Vendors, fake_vendors
 from tests.support.workspace import Workspace
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _parse_each_url_once() -> Iterator[None]:
+    """Cache the HTTP clients' URL parsers, which take as long as a fake needs to respond.
+
+    Their results are immutable, and the tests request the same few URLs again and again.
+    """
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (httpx._urls, httpx2._urls):
+            patch.setattr(module, "urlparse", lru_cache(maxsize=4096)(module.urlparse))
+        yield
 
 
 @pytest.fixture(scope="session")
