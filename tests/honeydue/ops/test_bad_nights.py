@@ -31,7 +31,7 @@ from unittest import mock
 
 import pytest
 
-from tests.support.fake_night import SERVICES, WORKS, Night
+from tests.support.fake_night import SERVICES, WORKS, Night, Saved
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_pulumi import secure
 from tests.support.texts import rows
@@ -80,10 +80,10 @@ class Operator:
         night.cluster.watch = self._look
 
     def save(self) -> Callable[[], None]:
-        restore_production, memory = self.night.save(), copy.deepcopy(self.memory)
+        production, memory = self.night.save(), copy.deepcopy(self.memory)
 
         def restore() -> None:
-            restore_production()
+            self.night.restore(production)
             self.memory = copy.deepcopy(memory)
 
         return restore
@@ -422,16 +422,26 @@ PAIRS: Final = (
 """The beginnings that every event also follows, as the third."""
 
 
+_beginnings: Final[list[tuple[Saved, Memory]]] = []
+"""The three releases, once a test has deployed them. They take as long as a typical test."""
+
+
 @pytest.fixture
 def operator(prod: FakeProduction, monkeypatch: pytest.MonkeyPatch) -> Operator:
     """Provide the operator of a production that has had three good releases."""
     operator = Operator(night := Night(prod, monkeypatch))
+    if _beginnings:
+        production, memory = _beginnings[0]
+        night.take_over(production)
+        operator.memory = copy.deepcopy(memory)
+        return operator
     prod.edit({"honeydue:release": (first := night.commit())})
     assert operator.run("pulumi up") == 0
     operator.memory.releases.append(first)
     for _ in range(2):
         deploy(operator)
     assert (len(operator.memory.releases), operator.memory.violations) == (3, [])
+    _beginnings.append((night.save(), copy.deepcopy(operator.memory)))
     return operator
 
 
