@@ -2,11 +2,9 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, Final
+from typing import Any
 
 Json = Mapping[str, Any]
-FIELD_MANAGER: Final = "honeydue"
-"""The field manager under which this program changes Kubernetes objects directly."""
 
 
 def has_condition(item: Json, kind: str) -> bool:

@@ -6,11 +6,14 @@ from typing import Any
 
 import pytest
 
+from honeydue.clients.kubernetes import draining
 from honeydue.clients.kubernetes.client import NAME
-from honeydue.clients.kubernetes.draining import DRAIN_SECONDS
+from honeydue.health.nodes import DRAINED
 from honeydue.local import waiting
 from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
 from honeydue.ops.cluster.production_state import read_production
+from honeydue.ops.vendors import dns
+from honeydue.release.report import ending
 from tests.support.fake_cluster import pod
 from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
 
@@ -20,6 +23,15 @@ OTHERS = ["honeydue-1", "honeydue-3"]
 def cordoned(prod: FakeProduction) -> list[str]:
     nodes = prod.cluster.listed
     return [name for name in nodes if nodes[name].get("spec", {}).get("unschedulable")]
+
+
+def annotated(prod: FakeProduction) -> list[str]:
+    nodes = prod.cluster.listed
+    return [name for name in nodes if DRAINED in nodes[name]["metadata"].get("annotations", {})]
+
+
+def symptoms(prod: FakeProduction) -> list[str]:
+    return [finding["symptom"] for finding in prod.findings() if finding["about"] == "honeydue-2"]
 
 
 def drain(prod: FakeProduction, name: str = "honeydue-2", *, off: bool = False) -> None:
@@ -45,10 +57,14 @@ def test_a_failed_drain_returns_the_node_unless_it_was_drained_before(prod: Fake
     assert prod.ops("nodes drain honeydue-2 --yes") == 4
     assert (prod.in_dns(), cordoned(prod)) == (NODES, [])
 
-    prod.park("honeydue-2")
-    prod.cluster.listed["honeydue-2"]["spec"] = {"unschedulable": True}
+    assert annotated(prod) == []
+
+    prod.cluster.pods = []
+    drain(prod)
+    prod.cluster.pods = [pod("api", "honeydue-2")]
     assert prod.ops("nodes drain honeydue-2 --yes") == 4
     assert (prod.in_dns(), cordoned(prod)) == (OTHERS, ["honeydue-2"])
+    assert annotated(prod) == ["honeydue-2"]
 
 
 def test_a_node_that_is_already_off_can_be_drained(prod: FakeProduction) -> None:
@@ -218,6 +234,107 @@ def test_a_drain_that_leaves_a_service_without_room_is_no_success(prod: FakeProd
     assert "ops nodes restart honeydue-2" in prod.output
 
 
+# The annotation
+
+
+def test_a_node_stays_drained_while_cloudflare_is_down(prod: FakeProduction) -> None:
+    drain(prod, off=True)
+    del prod.network.apps[CLOUDFLARE]
+    assert symptoms(prod) == ["drained"]
+
+
+def test_a_drained_node_that_is_down_but_still_gets_traffic_is_critical(
+    prod: FakeProduction,
+) -> None:
+    drain(prod, off=True)
+    dns.unpark(prod.stack, "honeydue-2")
+
+    first = prod.findings()[0]
+
+    assert (first["about"], first["symptom"], first["critical"]) == ("honeydue-2", "down", True)
+
+
+def test_the_annotation_comes_with_the_first_cordon_and_goes_with_the_last(
+    prod: FakeProduction,
+) -> None:
+    """So an interrupted drain counts as one too."""
+    drain(prod)
+    first = next(body for _, path, body in prod.cluster.requests if "/nodes/" in path)
+    assert first["spec"]["unschedulable"]
+    assert first["metadata"]["annotations"][DRAINED]
+
+    prod.crash("honeydue-3")  # It then returns without the fake's reboot, which resets its Node.
+    assert prod.ops("nodes restart honeydue-2 --yes") == 0
+    assert annotated(prod) == []
+
+
+def test_the_cordon_of_a_restart_is_no_drain_even_after_kubectl_uncordon(
+    prod: FakeProduction,
+) -> None:
+    drain(prod)
+    prod.cluster.listed["honeydue-2"]["spec"] = {}
+    assert "drained" not in symptoms(prod)
+    prod.clouds.hetzner.refuse("forbidden", "POST *reboot")
+
+    assert prod.ops("nodes restart honeydue-2 --yes") == 4
+
+    assert (cordoned(prod), annotated(prod)) == (["honeydue-2"], [])
+
+
+def test_a_node_that_version_5_2_has_drained_is_only_cordoned_and_the_fix_returns_it(
+    prod: FakeProduction,
+) -> None:
+    before = prod.findings()
+    prod.park("honeydue-2")
+    prod.cluster.listed["honeydue-2"]["spec"] = {"unschedulable": True}
+    assert prod.ops("nodes restart honeydue-3 --yes") == 0
+    assert prod.in_dns() == OTHERS
+
+    (found,) = (finding for finding in prod.findings() if finding not in before)
+
+    assert (found["symptom"], found["fix"]) == ("cordoned", "ops nodes restart honeydue-2")
+    assert prod.ops("nodes restart honeydue-2 --yes") == 0
+    assert (prod.in_dns(), prod.findings()) == (NODES, before)
+
+
+@pytest.mark.parametrize("off", [False, True])
+def test_a_rebuild_names_the_node_that_it_leaves_drained(prod: FakeProduction, off: bool) -> None:
+    prod.keep_managers("honeydue-1")
+    drain(prod, off=off)
+    prod.power_off("honeydue-3")
+    prod.pulumi.during_update = prod.start_services  # The default would uncordon every node.
+
+    assert prod.ops("rebuild --yes") == 0
+
+    assert "honeydue-2 is still drained" in prod.output
+    assert "ops nodes restart honeydue-2" in prod.output
+
+
+@pytest.mark.parametrize("was_drained", [False, True])
+def test_a_node_that_is_being_deleted_gets_no_advice_to_bring_it_back(
+    prod: FakeProduction, was_drained: bool
+) -> None:
+    if was_drained:
+        drain(prod)
+    prod.park("honeydue-2")
+    draining.drain(prod.cluster, "honeydue-2")
+    prod.cluster.mark_for_removal(prod.cluster.nodes()["honeydue-2"])
+
+    assert "bring it back" not in str(ending.read(prod.cluster, "prod", prod.stack.history(), None))
+
+
+def test_nor_does_a_drained_node_that_pulumi_will_delete_after_the_program(
+    prod: FakeProduction,
+) -> None:
+    drain(prod)
+    history = prod.stack.history()
+    assert "bring it back" in str(ending.read(prod.cluster, "prod", history, None))
+
+    history.infrastructure["honeydue:cluster"] = {"nodes": [{"name": name} for name in OTHERS]}
+
+    assert "honeydue-2" not in str(ending.read(prod.cluster, "prod", history, None))
+
+
 # Jobs and one-off commands
 
 DRAINING_COMMANDS = ["drain honeydue-2", "restart honeydue-2", "restart", "replace honeydue-2"]
@@ -278,7 +395,7 @@ def test_a_timeout_returns_the_node_and_prints_the_command_that_ends_the_work(
 
     assert prod.ops(f"nodes {command} honeydue-2 --yes") == 4
 
-    assert prod.cluster.clock == DRAIN_SECONDS
+    assert prod.cluster.clock == draining.DRAIN_SECONDS
     assert (prod.in_dns(), cordoned(prod), prod.cluster.pods) == (NODES, [], [running])
     first, second = prod.output.partition("fix: ")[2].splitlines()[:2]
     assert "delete" not in first

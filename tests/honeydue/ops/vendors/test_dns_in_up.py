@@ -16,13 +16,21 @@ from tests.support.fake_production import CLOUDFLARE, NODES, FakeProduction
 
 
 def out_of_dns(
-    prod: FakeProduction, not_ready: str = "", *, cordoned: str = "", is_rollback: bool = False
+    prod: FakeProduction,
+    not_ready: str = "",
+    *,
+    cordoned: str = "",
+    drained: str = "",
+    is_rollback: bool = False,
 ) -> set[str]:
     settings = prod.stack.settings.checked()
     previous = prod.stack.backend.state()
     servers = plan_servers(settings.cluster, previous, is_frozen=is_rollback)
     readiness = {name: name != not_ready for name in NODES}
-    return nodes_out_of_dns(settings, previous, servers, readiness, cordoned.split())
+    every_cordon = [*cordoned.split(), *drained.split()]
+    return nodes_out_of_dns(
+        settings, previous, servers, readiness, cordoned=every_cordon, drained=drained.split()
+    )
 
 
 def test_an_unready_node_leaves_dns_unless_cloudflare_is_down(prod: FakeProduction) -> None:
@@ -80,17 +88,35 @@ def test_a_drained_node_stays_out_although_it_is_ready(
     prod: FakeProduction, is_rollback: bool
 ) -> None:
     prod.park("honeydue-2")  # Pulumi's state does not know that.
-    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
+    assert out_of_dns(prod, drained="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
     del prod.network.apps[CLOUDFLARE]
-    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
+    assert out_of_dns(prod, drained="honeydue-2", is_rollback=is_rollback) == {"honeydue-2"}
 
 
-def test_a_cordon_alone_takes_no_node_out(prod: FakeProduction) -> None:
-    assert out_of_dns(prod, cordoned="honeydue-2") == set()
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_cordon_alone_takes_no_node_out(prod: FakeProduction, is_rollback: bool) -> None:
+    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == set()
+    del prod.network.apps[CLOUDFLARE]
+    assert out_of_dns(prod, cordoned="honeydue-2", is_rollback=is_rollback) == set()
+
+
+def test_a_cordoned_node_that_is_out_stays_out(prod: FakeProduction) -> None:
+    prod.park("honeydue-2")
+    assert out_of_dns(prod, cordoned="honeydue-2") == {"honeydue-2"}
+    (record,) = (entry for entry in prod.pulumi.resources if entry["urn"].endswith("honeydue-2-a"))
+    record["outputs"]["name"] = parked_name(record["inputs"])  # as after that deploy
+    del prod.network.apps[CLOUDFLARE]
+    assert out_of_dns(prod, cordoned="honeydue-2") == {"honeydue-2"}
+
+
+def test_a_drained_node_leaves_dns_again_unless_it_is_the_last_there(prod: FakeProduction) -> None:
+    assert out_of_dns(prod, drained="honeydue-2") == {"honeydue-2"}
+    prod.park("honeydue-1", "honeydue-3")  # Pulumi's state does not know that.
+    assert out_of_dns(prod, drained="honeydue-2") == set()
 
 
 def test_a_drained_node_serves_if_no_other_can(prod: FakeProduction) -> None:
     prod.park("honeydue-2")
     for name in ("honeydue-1", "honeydue-3"):
         prod.pulumi.resources.remove(prod.pulumi.named(name))
-    assert out_of_dns(prod, cordoned="honeydue-2") == {"honeydue-1", "honeydue-3"}
+    assert out_of_dns(prod, drained="honeydue-2") == {"honeydue-1", "honeydue-3"}

@@ -13,6 +13,7 @@ import pytest
 
 from honeydue.advice import format_fix
 from honeydue.health.findings import Finding
+from honeydue.health.nodes import DRAINED
 from honeydue.health.records import CREATED_BY, node_of_record
 from honeydue.production.alerts.failover import DnsFailover
 from honeydue.production.alerts.monitor import Monitor
@@ -235,6 +236,7 @@ def test_a_drained_node_is_a_warning_even_while_it_is_off(
     if not has_token:
         production.remove_the_token()
     production.nodes["node-2"]["spec"] = {"unschedulable": True}
+    production.nodes["node-2"]["metadata"]["annotations"] = {DRAINED: "true"}
     production.park("node-2")
     for change in (production.recover, production.fail):
         change("node-2")
@@ -250,13 +252,24 @@ def test_a_cordon_with_kubectl_does_not_excuse_a_dead_node(
 ) -> None:
     if not has_token:
         production.remove_the_token()
-    node = production.nodes["node-2"]
-    node["spec"] = {"unschedulable": True}
-    fields = {"f:spec": {"f:unschedulable": {}}}
-    node["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": fields}]
+    production.nodes["node-2"]["spec"] = {"unschedulable": True}
     assert production.round() == {}
     production.fail("node-2")
     assert production.round()["node-2: down"].critical
+
+
+def test_nor_does_the_annotation_that_kubectl_uncordon_has_left(production: Production) -> None:
+    production.nodes["node-2"]["metadata"]["annotations"] = {DRAINED: "true"}
+    assert production.round() == {}
+    production.fail("node-2")
+    assert production.round()["node-2: down"].critical
+
+
+def test_a_parked_node_with_a_cordon_gets_no_advice_to_repair(production: Production) -> None:
+    """A repair leaves the records of a cordoned node as they are."""
+    production.nodes["node-2"]["spec"] = {"unschedulable": True}
+    production.park("node-2")
+    assert format_fix(production.round()["node-2: out of DNS"].fix) == "ops nodes restart node-2"
 
 
 def test_without_a_token_the_alert_allows_that_the_node_has_left_dns(
