@@ -13,12 +13,7 @@ Removing a field adds no entry. So the entries can show that a change is ours, b
 may leave no trace.
 """
 
-from typing import Final
-
-from honeydue.clients.kubernetes.client import CLIENT_NAME, FIELD_OWNER, Manifest
-
-_KUBECTL_ROLLOUT: Final = "kubectl-rollout"
-"""The writer of `kubectl rollout restart`, which is not drift."""
+from honeydue.clients.kubernetes.client import CLIENT_NAME, FIELD_OWNER, KUBECTL_ROLLOUT, Manifest
 
 
 def list_writers(live: Manifest) -> list[Manifest]:
@@ -61,7 +56,7 @@ def we_wrote_last(live: Manifest) -> bool:
             continue  # It has written only metadata or status.
         if name in (FIELD_OWNER, CLIENT_NAME):
             our_times[name] = time
-        elif name != _KUBECTL_ROLLOUT:
+        elif name != KUBECTL_ROLLOUT:
             manual_times[name] = time
     our_last_write = max(our_times.values(), default="")
     return all(time < our_last_write for time in manual_times.values())

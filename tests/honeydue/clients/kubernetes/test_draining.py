@@ -71,6 +71,7 @@ def test_redis_is_never_evicted_and_a_drain_fails_until_a_rollout_has_moved_it(
     with pytest.raises(NodeError, match="redis-1"):
         draining.drain(cluster, "honeydue-1")
     assert cluster.changed_since(before) == {"redis"}
+    assert cluster.requests[-1][1].endswith("/deployments/redis?fieldManager=kubectl-rollout")
     cluster.later[cluster.clock + 3] = lambda: cluster.discard(Pod, "redis-1")
     draining.drain(cluster, "honeydue-1")
     assert cluster.names(Pod) == set()
