@@ -19,7 +19,7 @@ from honeydue.clients.kubernetes.objects import replicas_of
 from honeydue.clients.pulumi.state import State
 from honeydue.config.models.services import PRE_DEPLOY
 from honeydue.errors import OpsError
-from honeydue.production.application.annotations import CHANGED_BY
+from honeydue.production.application.annotations import read_revision
 from honeydue.release.drift.detection import WORKLOADS
 from honeydue.release.history.history import History
 from honeydue.release.history.release import Release
@@ -42,10 +42,9 @@ class Template(NamedTuple):
     @staticmethod
     def of(workload: Manifest) -> "Template":
         annotations = workload["metadata"].get("annotations") or {}
-        number = annotations.get(CHANGED_BY, "")
         return Template(
             spec=workload["spec"].get("jobTemplate", workload)["spec"]["template"]["spec"],
-            revision=int(number) if number.isdecimal() else 0,
+            revision=read_revision(annotations),
             declared_commit=annotations.get(TAG_ANNOTATION, ""),
         )
 

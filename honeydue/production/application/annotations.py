@@ -50,6 +50,12 @@ def revision_annotation(
     return {CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(choose_revision)}
 
 
+def read_revision(annotations: Mapping[str, str] | None) -> int:
+    """Return the number of the revision that last changed an object, or 0 if none is recorded."""
+    number = (annotations or {}).get(CHANGED_BY, "")
+    return int(number) if number.isdecimal() else 0
+
+
 def read_declared_metadata(previous: State, name: str) -> Mapping[str, Any]:
     """Return a workload's metadata from Pulumi's state before this run. Empty if it is new."""
     workloads = [*previous.of_type(Type.DEPLOYMENT), *previous.of_type(Type.CRON_JOB)]

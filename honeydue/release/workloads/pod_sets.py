@@ -10,10 +10,10 @@ from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.clients.kubernetes.cluster import Cluster
-from honeydue.clients.kubernetes.objects import annotation, filled, label, name_of, replicas_of
+from honeydue.clients.kubernetes.objects import filled, label, metadata, name_of, replicas_of
 from honeydue.diagnostics.diagnosis import is_in_canary
 from honeydue.errors import OpsError
-from honeydue.production.application.annotations import CHANGED_BY
+from honeydue.production.application.annotations import read_revision
 from honeydue.release.workloads.scaling import Workload, list_workloads
 
 
@@ -43,8 +43,7 @@ def list_pod_sets(live: Deployment, replica_sets: Iterable[ReplicaSet]) -> list[
 
 def revision_of(item: Workload | ReplicaSet) -> int:
     """Return the number of the deploy that last changed the object, or 0 if none is recorded."""
-    number = annotation(item, CHANGED_BY)
-    return int(number) if number.isdecimal() else 0
+    return read_revision(metadata(item).annotations)
 
 
 def newest_revision(deployments: Iterable[Deployment]) -> int:
