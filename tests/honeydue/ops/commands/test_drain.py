@@ -10,7 +10,7 @@ from honeydue.clients.kubernetes import draining
 from honeydue.clients.kubernetes.client import NAME
 from honeydue.health.nodes import DRAINED
 from honeydue.local import waiting
-from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
+from honeydue.ops.cluster.maintenance import NodeStep, create_plan, read_unfinished_plan
 from honeydue.ops.cluster.production_state import read_production
 from honeydue.ops.vendors import dns
 from honeydue.release.report import ending
@@ -161,7 +161,7 @@ def test_a_restart_does_not_power_on_a_server_that_has_left_the_cluster(
 
 
 def test_a_drain_waits_for_an_unfinished_maintenance(prod: FakeProduction) -> None:
-    create_plan(prod.cluster, "restart", {"honeydue-1": "reboot 1"})
+    create_plan(prod.cluster, "restart", {"honeydue-1": NodeStep("reboot", "1")})
     prod.refuses("nodes drain honeydue-2 --yes", "finish it first")
 
 

@@ -16,7 +16,7 @@ import pytest
 from honeydue.clients.kubernetes.client import NAME, SYSTEM
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.local import waiting
-from honeydue.ops.cluster.maintenance import create_plan, read_unfinished_plan
+from honeydue.ops.cluster.maintenance import NodeStep, create_plan, read_unfinished_plan
 from honeydue.ops.cluster.node_steps import find_newest_kernel
 from honeydue.production.k3s.releases import CARRIED, K3s
 from rehearsal.clouds.k3s import RELEASES
@@ -373,7 +373,8 @@ def test_no_node_is_reinstalled_while_its_downloads_are_unavailable(
 
 
 def test_maintenance_skips_a_node_that_was_removed_from_the_settings(prod: FakeProduction) -> None:
-    create_plan(prod.cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
+    steps = {"honeydue-1": NodeStep("rebuild", "1"), "honeydue-4": NodeStep("rebuild", "4")}
+    create_plan(prod.cluster, "upgrade", steps)
     prod.clouds.add_server("honeydue-4", LABELS | {"role": "agent"})
     prod.events.clear()
 
@@ -384,7 +385,7 @@ def test_maintenance_skips_a_node_that_was_removed_from_the_settings(prod: FakeP
 
 def test_only_one_of_two_operators_begins_a_maintenance(prod: FakeProduction) -> None:
     def begin_another() -> None:
-        create_plan(prod.cluster, "restart", {"honeydue-1": "reboot 1"})
+        create_plan(prod.cluster, "restart", {"honeydue-1": NodeStep("reboot", "1")})
 
     assert prod.ops("nodes restart", typed=["y"], meanwhile=begin_another) == 1
 
