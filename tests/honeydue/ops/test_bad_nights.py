@@ -466,6 +466,7 @@ def continuations(operator: Operator, beginning: Sequence[str]) -> Iterator[str]
         yield from (f"{story}; {name} => {found}" for found in play(operator, name))
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize(
     "story",
     [
@@ -527,6 +528,7 @@ def test_a_new_secret_of_a_failed_deploy_is_shipped_with_the_fix_without_consent
     assert "DANGER" not in operator.memory.text
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
 def test_a_failed_hotfix_says_that_it_has_kept_an_undo(
     operator: Operator, hotfix: Callable[..., None]
@@ -546,6 +548,7 @@ def test_a_failed_hotfix_says_that_it_has_kept_an_undo(
     assert not operator.memory.violations
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
 def test_a_return_to_an_abandoned_release_offers_an_earlier_revision(
     operator: Operator, hotfix: Callable[..., None]
@@ -556,6 +559,7 @@ def test_a_return_to_an_abandoned_release_offers_an_earlier_revision(
     assert {"rollback 2", "releases"} <= set(_commands(operator.memory.text))
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
 def test_a_failed_hotfix_does_not_start_a_release_that_the_operator_had_stopped(
     operator: Operator, hotfix: Callable[..., None]
@@ -592,6 +596,7 @@ def test_a_release_to_which_a_rollback_has_failed_is_skipped(operator: Operator)
     assert re.search(r"skips +revision 2 \(c000002\), because a rollback", operator.memory.text)
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("command", ["repair", "deploy c000009 --allow-danger"])
 def test_no_other_failure_makes_a_rollback_skip_a_release(operator: Operator, command: str) -> None:
     """Its worker crashes only for a while, as during an outage of the database."""
@@ -608,6 +613,7 @@ def test_no_other_failure_makes_a_rollback_skip_a_release(operator: Operator, co
     assert "skips" not in operator.memory.text
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("hotfix", [deploy, pulumi_up])
 def test_a_failed_hotfix_does_not_bring_back_the_key_that_a_killed_rotation_replaced(
     operator: Operator, hotfix: Callable[..., None]
@@ -618,6 +624,7 @@ def test_a_failed_hotfix_does_not_bring_back_the_key_that_a_killed_rotation_repl
     assert re.search("worker +DOWN", operator.memory.text)
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("secret", ["USERS", "ADDED"])
 def test_a_retry_puts_back_a_worker_whose_own_secrets_were_not_replaced(
     operator: Operator, secret: str
@@ -629,6 +636,7 @@ def test_a_retry_puts_back_a_worker_whose_own_secrets_were_not_replaced(
     assert (operator.unhealthy(), operator.memory.violations) == ([], [])
 
 
+@pytest.mark.simulation
 def test_a_retry_keeps_the_pods_that_have_healed_a_service(operator: Operator) -> None:
     after(operator, "api starts to fail")
     deploy(operator, killed_at="api is rolled out")

@@ -537,6 +537,7 @@ def test_the_invariants_hold_after_each_event(event: str) -> None:
     play([event])
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize(
     "names",
     [
@@ -565,6 +566,7 @@ def test_the_invariants_hold_for_an_event_among_outages() -> None:
         play(names)
 
 
+@pytest.mark.simulation
 @pytest.mark.sampled
 def test_the_invariants_hold_for_a_sample_of_the_pairs() -> None:
     for pair in sampling.cases(list(product(EVENTS, repeat=2)), 15):

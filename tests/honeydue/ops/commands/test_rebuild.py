@@ -140,6 +140,7 @@ def test_a_server_is_started_while_the_registry_is_unreachable(prod: FakeProduct
     assert prod.ops("rebuild --yes") == 0
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("off", [NODES[:1], NODES], ids=["one", "all"])
 def test_a_server_that_does_not_start_is_reported(prod: FakeProduction, off: list[str]) -> None:
     for name in off:
@@ -168,6 +169,7 @@ def test_a_lost_quorum_recreates_the_cluster_with_its_keys(prod: FakeProduction)
     assert forgotten(prod) == {"honeydue-1", "honeydue-2", "namespace"}
 
 
+@pytest.mark.simulation
 def test_a_lock_that_cannot_be_deleted_does_not_block_new_keys(
     prod: FakeProduction, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -542,6 +544,7 @@ OBSTACLES: dict[str, Callable[[FakeProduction], object]] = {
 }
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_a_dead_node_leaves_dns_whatever_blocks_the_rebuild(
     prod: FakeProduction, obstacle: str
@@ -710,6 +713,7 @@ def paste_the_first_alternative(prod: FakeProduction) -> None:
         prod.edit({path: value})
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("is_listed", [True, False], ids=["listed nodes", "default nodes"])
 @pytest.mark.parametrize(
     ("unavailable", "order"), [("cx33/all", "cx43 in nbg1"), ("all/nbg1", "cx33 in fsn1")]

@@ -217,6 +217,7 @@ def test_a_move_that_is_killed_at_any_step_is_resumed_or_reversed(
     assert steps > 6
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("name", ["redis-worker", "redistribute", "api-worker"])
 def test_a_service_is_stopped_and_awaited_whatever_its_name_begins_with(
     prod: FakeProduction, clusters: TwoClusters, name: str
@@ -294,6 +295,7 @@ def test_a_move_records_itself_in_both_directions(
         assert "ops repair" not in prod.output
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize(
     "obstacle", ["a danger", "a manual change", "an edited setting", "a failure"]
 )
@@ -393,6 +395,7 @@ def test_a_rerun_reports_the_whole_pause(
     assert "Users were affected for 3 h" in prod.output
 
 
+@pytest.mark.simulation
 def test_a_rerun_that_fails_its_test_says_that_the_site_is_still_down(
     prod: FakeProduction, clusters: TwoClusters
 ) -> None:
@@ -404,6 +407,7 @@ def test_a_rerun_that_fails_its_test_says_that_the_site_is_still_down(
     require_finished(clusters, "old")
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("fault", ["users get errors", "the worker does not start"])
 def test_a_failure_after_the_switch_offers_to_move_back(
     prod: FakeProduction, clusters: TwoClusters, fault: str
@@ -419,6 +423,7 @@ def test_a_failure_after_the_switch_offers_to_move_back(
     require_finished(clusters, "old")
 
 
+@pytest.mark.simulation
 def test_a_worker_that_crashes_is_explained_within_a_minute(
     prod: FakeProduction, clusters: TwoClusters
 ) -> None:
@@ -466,6 +471,7 @@ def test_no_cluster_is_started_while_a_database_switch_is_unfinished(
     assert (clusters.serving, clusters.old.runs("worker")) == ({"old"}, True)
 
 
+@pytest.mark.simulation
 def test_a_switch_of_4_1_also_keeps_a_move_from_starting(
     prod: FakeProduction, clusters: TwoClusters
 ) -> None:
@@ -659,6 +665,7 @@ def test_a_mistake_that_would_block_a_deploy_does_not_block_going_back(
     assert clusters.serving == clusters.working == {"old"}
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("back", [False, True])
 def test_a_lost_cluster_is_left_only_with_force_and_never_moved_to(
     prod: FakeProduction, clusters: TwoClusters, back: bool
@@ -680,6 +687,7 @@ def test_a_lost_cluster_is_left_only_with_force_and_never_moved_to(
     require_finished(clusters, target.name)
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("is_destroyed", [True, False], ids=["destroyed", "lost state"])
 def test_going_back_needs_no_cluster_in_the_state(
     prod: FakeProduction, clusters: TwoClusters, is_destroyed: bool
@@ -711,6 +719,7 @@ def test_force_does_not_wait_for_the_pod_of_a_dead_node(
     assert clusters.old.redis.execute("LLEN", QUEUE) == "1"
 
 
+@pytest.mark.simulation
 def test_the_new_cluster_keeps_serving_while_the_old_pods_cannot_start(
     prod: FakeProduction, clusters: TwoClusters
 ) -> None:
@@ -753,6 +762,7 @@ def test_status_says_which_cluster_has_the_users(
     assert "this cluster has the users" in prod.output
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("back", [False, True])
 def test_status_reports_a_worker_that_has_not_followed_the_users(
     prod: FakeProduction, clusters: TwoClusters, back: bool
@@ -778,6 +788,7 @@ def test_status_reports_a_worker_that_has_not_followed_the_users(
     assert fixes() == []
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("back", [False, True])
 @pytest.mark.parametrize("name", ["old", "new"])
 def test_status_after_a_kill_in_the_pause_says_that_the_site_is_down_and_offers_both_directions(
@@ -795,6 +806,7 @@ def test_status_after_a_kill_in_the_pause_says_that_the_site_is_down_and_offers_
     require_finished(clusters, name)
 
 
+@pytest.mark.simulation
 @pytest.mark.parametrize("has_a_wildcard", [False, True])
 def test_a_host_that_the_old_cluster_never_had_is_required_only_in_the_new_one(
     prod: FakeProduction, clusters: TwoClusters, has_a_wildcard: bool
