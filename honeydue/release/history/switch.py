@@ -4,6 +4,7 @@ Meanwhile, no other run may start a service: the code that belongs to the data i
 one, and Redis may still refer to the old data.
 """
 
+import operator
 from enum import IntEnum
 
 from pydantic import Field
@@ -42,9 +43,9 @@ class Switch(Stored):
     """The old database's new name. Empty if there is none to keep."""
     follows_another: bool = False
     """True if it has superseded an unfinished switch that may have replaced the data."""
-    follows_the_vendor: bool = False
+    follows_the_vendor: bool = Field(default=False, exclude_if=operator.not_)
     """True if it has superseded a restore at the vendor, which may have rewound the old IDs."""
-    skips: dict[str, int] = Field(default_factory=dict)
+    skips: dict[str, int] = Field(default_factory=dict, exclude_if=operator.not_)
     """The target of each sequence whose old value is unknown, so that a rerun skips no further."""
     awaits_a_deploy: bool = False
     """True after `--force-end`. A deploy may then end it, and continues from `revision`."""
