@@ -102,7 +102,9 @@ def test_a_missing_secret_is_not_taken_for_another_services() -> None:
         {"middlewares": [{"basicAuth": {"secret": "KEY"}}]},
     ],
 )
-def test_a_missing_secret_is_shared_only_if_several_services_name_it(fields: dict) -> None:
+def test_a_missing_secret_is_shared_only_if_several_services_name_it(
+    fields: dict[str, object],
+) -> None:
     one = with_service("admin", **fields)
     assert fix_of(one).endswith("ops config set --secret KEY --service admin")
     assert fix_of(one, with_service("api", **fields)).endswith("ops config set --secret KEY")
@@ -130,5 +132,7 @@ def test_some_missing_secrets_can_only_be_shared(name: str) -> None:
         ("services.worker.environment.KEY", ["old", None], "plain"),
     ],
 )
-def test_the_plaintext_that_it_replaces_is_hidden(path: str, values: list, expected: str) -> None:
+def test_the_plaintext_that_it_replaces_is_hidden(
+    path: str, values: list[object], expected: str
+) -> None:
     assert classify_secrecy(f"honeydue:{path}", values, {("secrets", "api-KEY")}) == expected
