@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from honeydue.release.report.summary import render, summarize
+from tests.honeydue.ops.commands.test_config import pipe
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
@@ -50,15 +53,16 @@ def test_a_secret_with_the_old_password_is_named_and_refuses_nothing(
     program.edit({"secrets.POSTGRES_PASSWORD": secure("the-rotated-password")})
     summary = render(summarize(program.plan_of_the_file()))
     assert f"warning    honeydue:secrets.{key} has another password" in summary
-    assert f"--path honeydue:secrets.{key}" in summary
+    (fix,) = re.findall(r"present password: ops (.*?)(?: < FILE)?$", summary, re.MULTILINE)
     assert OLD not in summary
 
     assert prod.ops(DEPLOY) == 0
 
+    assert f"{key} has another password" in prod.output.partition("but needs attention")[2]
     assert reported(prod) == [f"the secret {key}"]
     assert not prod.plaintext(OLD, "the-rotated-password")
 
-    program.edit({f"secrets.{key}": secure(text.replace(OLD, "the-rotated-password"))})
+    assert pipe(prod, fix, text.replace(OLD, "the-rotated-password").encode()) == 0
     assert prod.ops(DEPLOY) == 0
     assert "another password" not in prod.output
     assert reported(prod) == []

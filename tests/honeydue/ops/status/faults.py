@@ -518,6 +518,11 @@ def backups(database: tuple[float, ...] = (20, 0.5), tested: float = 2, lost: st
     return deploy
 
 
+def old_database_password(prod: FakeProduction) -> None:
+    prod.edit({"honeydue:secrets.DSN": secure("postgres://app:the-old-one@db.vendor.net/app")})
+    backups()(prod)
+
+
 def unreadable_bucket(prod: FakeProduction) -> None:
     backups()(prod)
     prod.install_tool("restic", "echo wrong password >&2; exit 12")

@@ -200,6 +200,7 @@ IN_STATUS: Final = [
     Row("the database's restore test: late", URGENT, faults.backups(tested=9)),
     Row("the database's backups: missing", URGENT, faults.backups(database=(0.5,))),
     Row("the database: lost rows", WARNING, faults.backups(lost="people has 0 rows")),
+    Row("the secret DSN: wrong password", WARNING, faults.old_database_password),
 ]
 HARMLESS: Final[dict[str, Fault]] = {
     "successful requests": faults.requests(200),
