@@ -56,6 +56,23 @@ def advise(*parts: Part) -> Fix:
     return tuple(steps)
 
 
+class FixField:
+    """A field of a dataclass that accepts any `Part`, and holds it as a `Fix`. It may be omitted.
+
+    See https://docs.python.org/3/library/dataclasses.html#descriptor-typed-fields.
+    """
+
+    def __set_name__(self, _owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, instance: object, _owner: type) -> Fix:
+        fix: Fix = () if instance is None else vars(instance)[self._name]
+        return fix
+
+    def __set__(self, instance: object, part: Part) -> None:
+        vars(instance)[self._name] = advise(part)
+
+
 def choices(*parts: Part) -> Fix:
     """Return a fix of which the operator must choose one step."""
     return tuple(replace(step, is_choice=True) for step in advise(*parts))

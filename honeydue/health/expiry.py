@@ -6,7 +6,6 @@ from datetime import date, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue import suggest
-from honeydue.advice import advise
 from honeydue.health.findings import Finding, warning_about
 from honeydue.health.objects import Json
 
@@ -26,7 +25,7 @@ def warn_of_expiries(expiries: Iterable[Expiry], now: datetime) -> Iterator[Find
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
             cause = f"its expiry date is {expiry.day}"
-            yield warning_about(expiry.about, symptom, cause, advise(expiry.fix))
+            yield warning_about(expiry.about, symptom, cause, expiry.fix)
 
 
 class Reminder(NamedTuple):
@@ -39,7 +38,7 @@ class Reminder(NamedTuple):
 
 def warn_of_due_reminders(reminders: Iterable[Reminder], now: datetime) -> list[Finding]:
     return [
-        warning_about(about, symptom, cause, advise(fix))
+        warning_about(about, symptom, cause, fix)
         for day, about, symptom, cause, fix in reminders
         if day <= str(now.date())
     ]

@@ -6,7 +6,7 @@ from enum import IntEnum, auto
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from honeydue.advice import Fix, format_fix, parse_fix
+from honeydue.advice import FixField, format_fix, parse_fix
 
 ANYTHING: Final = "*"
 
@@ -50,7 +50,7 @@ class Finding:
     about: str
     symptom: str  # like a Kubernetes reason
     cause: str
-    fix: Fix = ()
+    fix: FixField = FixField()
     critical: bool = True
     """Users or data are at risk. The heartbeat then raises the urgent alert."""
     hides: str = ""

@@ -4,11 +4,11 @@ import re
 import secrets
 from collections.abc import Collection, Container, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from typing import Final
 from urllib.parse import quote, unquote, urlsplit
 
 from honeydue import suggest
-from honeydue.advice import Fix, advise
+from honeydue.advice import FixField
 
 OPEN: Final = "it responds without the password that its service requires"
 LOGIN_HEADER: Final = "honeydue:smokeTestHeader"
@@ -77,12 +77,13 @@ class UrlResponse:
     error: str = ""
 
 
-class Verdict(NamedTuple):
+@dataclass(frozen=True)
+class Verdict:
     """A URL is healthy unless it has an `error`, or is `unchecked` for the given reason."""
 
     error: str = ""
     unchecked: str = ""
-    fix: Fix = ()
+    fix: FixField = FixField()
     """How to get an unchecked URL checked, if that is known."""
     by_middleware: bool = False
     rejects_login: bool = False
@@ -120,13 +121,13 @@ def judge(check: UrlCheck, response: UrlResponse) -> Verdict:
     """Judge one response. Deploys, `ops status` and the heartbeat all use this."""
     first, last = response.first, response.last
     if blocked := blocked_by_cloudflare(last, response.headers, response.body):
-        return Verdict(unchecked=blocked, fix=advise(_UNBLOCK))
+        return Verdict(unchecked=blocked, fix=_UNBLOCK)
     is_redirect = 300 <= first < 400
     rejects_login = check.logs_in and (first in (401, 403) or is_redirect)  # to a login page
     if check.is_required:
         if response.headers.get("cf-cache-status") in ("HIT", "STALE", "UPDATING"):
             fix = "exclude the path from your cache rules"
-            return Verdict(unchecked="Cloudflare served it from its cache", fix=advise(fix))
+            return Verdict(unchecked="Cloudflare served it from its cache", fix=fix)
         if first == 429:
             return Verdict(unchecked="it returned 429, so a rate limit stopped the request")
         if rejects_login and not check.login_must_work:
@@ -151,11 +152,11 @@ def _judge_rejected_login(check: UrlCheck, response: UrlResponse) -> Verdict:
     fix = f"{suggest_setting_the_login()} && {suggest.ops('deploy --settings-only')}"
     if response.first in (401, 403):
         seen = f"it returned {response.first}. {LOGIN_HEADER} may be missing, wrong or expired"
-        return Verdict(unchecked=seen, fix=advise(fix))
+        return Verdict(unchecked=seen, fix=fix)
     seen = f"it returned {response.first}, a redirect to {_read_redirect_target(response)}"
     setting = f"honeydue:services.{check.service_name}.smokeTest"
     fix = f"if the path has changed, update {setting}. If that is a login page: {fix}"
-    return Verdict(unchecked=seen, fix=advise(fix))
+    return Verdict(unchecked=seen, fix=fix)
 
 
 def _read_redirect_target(response: UrlResponse) -> str:

@@ -1,10 +1,15 @@
 """How the steps of a fix are printed, and that no other module handles that text."""
 
 import re
+from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from honeydue.advice import Step, advise, choices, format_problem, parse_problem, rerun
+from honeydue.config.models.base import Error
+from honeydue.health.findings import Finding
+from honeydue.health.urls import Verdict
 from rehearsal.home import REPOSITORY
 
 
@@ -58,3 +63,13 @@ def test_no_module_has_a_rerun_or_a_fix_as_text():
             if is_code and re.search(r'"[^"]*(rerun the command|\\n  fix: )', line):
                 found.append(file.name)
     assert set(found) == {"advice.py"}
+
+
+@pytest.mark.parametrize(
+    "build", [partial(Finding, "api", "fails", "a cause"), partial(Error, (), "is wrong"), Verdict]
+)
+def test_whatever_holds_a_fix_converts_its_argument(build):
+    step = Step("ops status")
+    assert build().fix == build(fix="").fix == ()
+    assert build(fix="ops status") == build(fix=step) == replace(build(), fix=[step])
+    assert build(fix="ops status").fix == (step,)

@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from honeydue.advice import advise
 from honeydue.config.changes import Config, leaves, leaves_of_file
 from honeydue.config.loading.messages import QUOTE, locate
 from honeydue.config.loading.yaml_tree import NUMBER, CutOff, Plain, resolve_scalars
@@ -47,9 +46,7 @@ def find_errors(given: Config, spelled: Config) -> Iterator[Error]:
 
 def _compare_with_typed(place: Place, typed: str, value: object) -> Iterator[Error]:
     if typed[:1].isspace() and typed.split() == str(value).split():
-        yield Error(
-            place, "begins with an empty line, which Pulumi drops", advise("delete that line")
-        )
+        yield Error(place, "begins with an empty line, which Pulumi drops", "delete that line")
     elif not isinstance(typed, Plain):
         return
     elif value is None and typed.startswith("#"):
@@ -66,7 +63,7 @@ def _compare_with_typed(place: Place, typed: str, value: object) -> Iterator[Err
 
 
 def _needs_quotes(place: Place, cause: str, fix: str) -> Error:
-    return Error(place, cause, advise(fix), needs_quotes=True)
+    return Error(place, cause, fix, needs_quotes=True)
 
 
 def _is_a_variable(place: Place) -> bool:

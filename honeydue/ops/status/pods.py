@@ -5,7 +5,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from honeydue import suggest
-from honeydue.advice import advise
 from honeydue.clients.kubernetes.log_lines import last_log_lines, make_cluster_mask
 from honeydue.clients.kubernetes.objects import created, in_app_namespace, label, name_of, status_of
 from honeydue.diagnostics.diagnosis import diagnose, is_one_off
@@ -25,7 +24,7 @@ def check_one_offs(readings: Readings) -> Iterator[Line]:
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "it may have been abandoned, and it prevents its node from being drained"
                 fix = suggest.kubectl(f"delete pod {name_of(pod)}")
-                yield warning_about(name_of(pod), "still running", cause, advise(fix))
+                yield warning_about(name_of(pod), "still running", cause, fix)
 
 
 def check(readings: Readings) -> Iterator[Line]:
@@ -70,4 +69,4 @@ def _report_unavailable(readings: Readings, explained: set[str]) -> Iterator[Fin
         if name not in explained and is_unavailable(deployment.to_dict(), pods, datetime.now(UTC)):
             fix = suggest.kubectl(f"describe deployment {name}")
             cause = "none of its pods is ready"
-            yield Finding(name, "unavailable", cause, advise(fix), kind=Kind.POD, service=name)
+            yield Finding(name, "unavailable", cause, fix, kind=Kind.POD, service=name)

@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from honeydue.advice import advise
 from honeydue.clients.kubernetes.objects import active_pods
 from honeydue.diagnostics import traffic
 from honeydue.diagnostics.url_checks import checks_of
@@ -40,7 +39,7 @@ def report_broken_urls(readings: Readings) -> Iterator[Finding]:
         elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"
             fix = "open the URL from another network, such as on your phone"
-            yield Finding(result.url, "no response", cause, advise(fix), message=result.error)
+            yield Finding(result.url, "no response", cause, fix, message=result.error)
         elif result.error:
             by_pod = result.reached_cluster and result.status != 404
             if result.timed_out and readings.survey.may_route_to_a_dead_node:

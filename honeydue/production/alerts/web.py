@@ -8,7 +8,6 @@ from urllib import request
 from urllib.error import HTTPError
 
 from honeydue import suggest
-from honeydue.advice import advise
 from honeydue.health import urls
 from honeydue.health.findings import Finding, warning_about
 
@@ -51,10 +50,10 @@ def check_url(check: urls.UrlCheck) -> Finding | None:
         response = _request(mirror)
     verdict = urls.judge(check, response)
     if verdict.error:
-        return Finding(check.url, "fails", verdict.error, advise(suggest.ops("status")))
+        return Finding(check.url, "fails", verdict.error, suggest.ops("status"))
     if not verdict.unchecked:
         return None
-    fix = verdict.fix or advise(suggest.ops("status"))
+    fix = verdict.fix or suggest.ops("status")
     return warning_about(check.url, "not checked", verdict.unchecked, fix, hides=check.url)
 
 
