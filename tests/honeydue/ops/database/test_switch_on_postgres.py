@@ -467,6 +467,24 @@ def test_a_resumed_switch_at_the_vendor_skips_once(
     assert in_live(server, SIGN_UP) == "16384"
 
 
+def test_the_skip_is_repeated_if_the_vendor_restores_again_after_the_services_failed_to_start(
+    prod: FakeProduction, damaged: Damaged, server: Postgres
+) -> None:
+    in_live(server, f"CREATE TABLE users (id serial); {SIGN_UP}")
+    server.admin(f"CREATE DATABASE earlier TEMPLATE app OWNER {ROLE}")
+    assert in_live(server, SIGN_UP) == "2"
+    assert prod.ops(AT_THE_VENDOR) == 0
+    damaged.program.ends["aaaaaaa"] = "fails"
+    assert prod.ops(AT_THE_VENDOR, piped=["yes"]) != 0
+    server.admin("DROP DATABASE app")
+    server.admin("ALTER DATABASE earlier RENAME TO app")
+    del damaged.program.ends["aaaaaaa"]
+
+    assert prod.ops(AT_THE_VENDOR) == 0
+
+    assert in_live(server, SIGN_UP) == "100003"
+
+
 def test_a_switch_whose_rename_was_refused_skips_once(
     prod: FakeProduction, server: Postgres
 ) -> None:
