@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from honeydue.local.masking import mask_of
+from tests.support import sampling
 
 NPMRC = "//npm.example.com/:_authToken=npm_a1B2c3D4e5F6g7H8\nalways-auth=true"
 URL = "pg://[secret]:[secret]@b"
@@ -28,6 +29,8 @@ def test_what_is_masked(secret, printed, shown):
     assert mask_of([secret])(printed) == shown
 
 
+@pytest.mark.sampled
+@sampling.examples(100)
 @given(st.lists(st.text("ab.(", min_size=1, max_size=9)), st.text("ab.( ", max_size=30))
 def test_of_secrets_that_begin_alike_the_longest_is_masked(secrets, printed):
     forms = {*secrets, *map(quote, secrets)}

@@ -77,7 +77,7 @@ def test_services_are_ordered_callees_first_or_rejected(declared_services: Servi
         for name in declared_services
         if "preDeploy" in declared_services[name] and name in reached(declared_services, name)
     }
-    assert {error.place for error in errors} == {(name, "preDeploy") for name in circles}
+    assert {place for place, _, _ in errors} == {(name, "preDeploy") for name in circles}
     if errors:
         return
     before = order.predecessors(read)
