@@ -32,7 +32,7 @@ def find_errors(stack: str, spelled: Config, services: Collection[str]) -> Itera
                 _advise_moving(stack, key, given, meant),
                 "If it is a setting of your own resources, give it another name",
             )
-            yield Error((key,), f"has no effect, unlike {format_key(meant)}", fix)
+            yield Error((key,), f"has no effect. You may mean {format_key(meant)}", fix)
 
 
 def refuse(settings: Settings) -> None:
