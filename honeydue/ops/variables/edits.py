@@ -14,9 +14,9 @@ from honeydue.config.models.texts import GivenText
 from honeydue.config.models.validators import OWN_VARIABLE
 from honeydue.config.models.variables import references
 from honeydue.errors import OpsError
-from honeydue.ops.variables.entries import SHARED, Entries, Entry, Kind
+from honeydue.ops.variables.entries import SHARED, Entries, NamedValue, ValueKind
 
-Edit = dict[Entry, str | None]
+Edit = dict[NamedValue, str | None]
 """Maps an entry to its new value, or to None to remove it."""
 
 
@@ -33,18 +33,20 @@ class Editor:
         """Return the edit that sets these variables, and existing build arguments of that name."""
         edit: Edit = {}
         for name, text in values.items():
-            variable = Entry(self.service, name, Kind.VARIABLE)
+            variable = NamedValue(self.service, name, ValueKind.VARIABLE)
             self.require_valid_name(variable)
             edit[variable] = text
-            if (argument := Entry(self.service, name, Kind.BUILD_ARGUMENT)) in self.entries:
+            if (
+                argument := NamedValue(self.service, name, ValueKind.BUILD_ARGUMENT)
+            ) in self.entries:
                 edit[argument] = text
             self._refuse_plaintext(variable, text)
         return edit
 
     def set_secret(self, name: str, text: str) -> Edit:
         """Return the edit that sets a secret, and removes the variable that would hide it."""
-        edit: Edit = {Entry(self.service, name, Kind.SECRET): text}
-        variable = Entry(self.service, name, Kind.VARIABLE)
+        edit: Edit = {NamedValue(self.service, name, ValueKind.SECRET): text}
+        variable = NamedValue(self.service, name, ValueKind.VARIABLE)
         if variable in self.entries and not _passes_on(variable, self.entries[variable]):
             edit[variable] = None
         return edit
@@ -53,8 +55,8 @@ class Editor:
         """Return the edit that removes the variables, build arguments and secrets of that name."""
         edit: Edit = {}
         for name in names:
-            kinds = (Kind.VARIABLE, Kind.BUILD_ARGUMENT, Kind.SECRET)
-            wanted = [Entry(self.service, name, kind) for kind in kinds]
+            kinds = (ValueKind.VARIABLE, ValueKind.BUILD_ARGUMENT, ValueKind.SECRET)
+            wanted = [NamedValue(self.service, name, kind) for kind in kinds]
             found = [entry for entry in wanted if entry in self.entries]
             if not found:
                 scope = f"for {self.service}" if self.service else "as a shared value"
@@ -63,7 +65,7 @@ class Editor:
             edit |= dict.fromkeys(found)
         return edit
 
-    def list_overrides(self, names: Collection[str]) -> list[Entry]:
+    def list_overrides(self, names: Collection[str]) -> list[NamedValue]:
         """Return the services' own values of these names. With a `service`, only its values."""
         overrides = []
         for entry, given in self.entries.items():
@@ -72,14 +74,14 @@ class Editor:
                 overrides.append(entry)
         return overrides
 
-    def require_valid_name(self, entry: Entry) -> None:
+    def require_valid_name(self, entry: NamedValue) -> None:
         """Refuse a new name without a capital, which is probably that of another setting.
 
         An existing name, such as `http_proxy`, may be changed, but is no valid name for a service's
         own secret. The error does not repeat the name, because it may be a pasted secret.
         """
         is_known = any(other.name == entry.name for other in self.entries)
-        is_own_secret = entry.kind is Kind.SECRET and bool(entry.service)
+        is_own_secret = entry.kind is ValueKind.SECRET and bool(entry.service)
         if re.fullmatch(OWN_VARIABLE, entry.name) or (is_known and not is_own_secret):
             return
         raise OpsError(
@@ -104,7 +106,7 @@ class Editor:
             choices(*steps, rerun("to add a shared value,", "with --shared")),
         )
 
-    def _refuse_plaintext(self, variable: Entry, text: str) -> None:
+    def _refuse_plaintext(self, variable: NamedValue, text: str) -> None:
         """Refuse a value that is a secret, or that would take the place of one."""
         name = variable.name
         command = suggest.ops("config set --secret", name, service=self.service)
@@ -119,16 +121,16 @@ class Editor:
 
     def _has_secret(self, name: str) -> bool:
         """Return True if a secret has this name. A service may also get a shared one."""
-        if Entry(self.service, name, Kind.SECRET) in self.entries:
+        if NamedValue(self.service, name, ValueKind.SECRET) in self.entries:
             return True
-        is_shared = Entry(SHARED, name, Kind.SECRET) in self.entries
+        is_shared = NamedValue(SHARED, name, ValueKind.SECRET) in self.entries
         return is_shared and self.services[self.service].gets_secret(name)
 
 
-def _passes_on(entry: Entry, given: object) -> bool:
+def _passes_on(entry: NamedValue, given: object) -> bool:
     """Return True for a service's variable that refers to its own name, as in `KEY: $(KEY)`.
 
     That is no value of its own: it passes on the secret or the shared variable.
     """
-    is_expanded = bool(entry.service) and entry.kind in (Kind.VARIABLE, Kind.PRE_DEPLOY)
+    is_expanded = bool(entry.service) and entry.kind in (ValueKind.VARIABLE, ValueKind.PRE_DEPLOY)
     return is_expanded and entry.name in references(str(given))

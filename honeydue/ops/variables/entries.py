@@ -13,7 +13,7 @@ SHARED: Final = ""
 """The `service` of an entry that belongs to no service."""
 
 
-class Kind(StrEnum):
+class ValueKind(StrEnum):
     VARIABLE = "variable"
     SECRET = "secret"
     BUILD_ARGUMENT = "build argument"
@@ -21,23 +21,23 @@ class Kind(StrEnum):
 
 
 _SECTIONS_OF_A_SERVICE: Final = {
-    Kind.VARIABLE: "environment",
-    Kind.BUILD_ARGUMENT: "build.args",
-    Kind.PRE_DEPLOY: "preDeploy.environment",
+    ValueKind.VARIABLE: "environment",
+    ValueKind.BUILD_ARGUMENT: "build.args",
+    ValueKind.PRE_DEPLOY: "preDeploy.environment",
 }
 
 
-class Entry(NamedTuple):
+class NamedValue(NamedTuple):
     """One named value. The stack file may already have it, or an edit may be about to add it."""
 
     service: str
     name: str
-    kind: Kind
+    kind: ValueKind
 
     @property
     def path(self) -> str:
         """The setting, such as `honeydue:secrets.web-DSN`."""
-        if self.kind is Kind.SECRET and self.service:
+        if self.kind is ValueKind.SECRET and self.service:
             return f"{SECRETS}.{self.service}-{self.name}"
         return f"{_section_of(self.service, self.kind)}.{self.name}"
 
@@ -47,7 +47,7 @@ class Entry(NamedTuple):
         return f"the shared {self.kind} {self.name}"
 
 
-Entries = dict[Entry, Any]
+Entries = dict[NamedValue, Any]
 """Each entry with its value in the stack file, in which a secret is encrypted."""
 
 
@@ -59,30 +59,32 @@ def read_entries(written: Config) -> Entries:
     """
     entries: Entries = {}
     for key, given in _read_section(written, SECRETS).items():
-        entries[Entry(own_secrets.owner_of(key), own_secrets.name_of(key), Kind.SECRET)] = given
+        entries[
+            NamedValue(own_secrets.owner_of(key), own_secrets.name_of(key), ValueKind.SECRET)
+        ] = given
     for name, given in _read_section(written, ENVIRONMENT).items():
-        entries[Entry(SHARED, name, Kind.VARIABLE)] = given
+        entries[NamedValue(SHARED, name, ValueKind.VARIABLE)] = given
     for service in _read_section(written, SERVICES):
         for kind in _SECTIONS_OF_A_SERVICE:
             for name, given in _read_section(written, _section_of(service, kind)).items():
-                entries[Entry(service, name, kind)] = given
+                entries[NamedValue(service, name, kind)] = given
     return {entry: entries[entry] for entry in sorted(entries)}
 
 
-def printable_values(entries: Entries, written: Config) -> dict[Entry, object]:
+def printable_values(entries: Entries, written: Config) -> dict[NamedValue, object]:
     """Return the values that are neither secrets, nor look like one."""
     encrypted = encrypted_settings(written)
     values = {}
     for entry, given in entries.items():
-        if entry.kind is Kind.SECRET:  # even if it is in plaintext by mistake
+        if entry.kind is ValueKind.SECRET:  # even if it is in plaintext by mistake
             continue
         if classify_secrecy(entry.path, [given], encrypted) == "plain":
             values[entry] = as_text(given)
     return values
 
 
-def _section_of(service: str, kind: Kind) -> str:
-    if kind is Kind.SECRET:
+def _section_of(service: str, kind: ValueKind) -> str:
+    if kind is ValueKind.SECRET:
         return SECRETS
     return f"{SERVICES}.{service}.{_SECTIONS_OF_A_SERVICE[kind]}" if service else ENVIRONMENT
 
