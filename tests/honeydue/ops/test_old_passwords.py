@@ -7,12 +7,12 @@ import re
 import pytest
 
 from honeydue.release.report.summary import render, summarize
-from tests.honeydue.ops.commands.test_config import pipe
 from tests.support.fake_production import FakeProduction
 from tests.support.fake_program import FakeProgram
 from tests.support.fake_pulumi import secure
 from tests.support.fake_workloads import DATABASE_PASSWORD as OLD
 from tests.support.fake_workloads import add_database
+from tests.support.piping import pipe
 
 NEW = "the+rotated/password"
 DEPLOY = "deploy --settings-only --no-verify --yes"
