@@ -36,9 +36,8 @@ class Editor:
             variable = NamedValue(self.service, name, ValueKind.VARIABLE)
             self.require_valid_name(variable)
             edit[variable] = text
-            if (
-                argument := NamedValue(self.service, name, ValueKind.BUILD_ARGUMENT)
-            ) in self.entries:
+            argument = NamedValue(self.service, name, ValueKind.BUILD_ARGUMENT)
+            if argument in self.entries:
                 edit[argument] = text
             self._refuse_plaintext(variable, text)
         return edit

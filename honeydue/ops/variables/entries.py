@@ -59,9 +59,8 @@ def read_entries(written: Config) -> Entries:
     """
     entries: Entries = {}
     for key, given in _read_section(written, SECRETS).items():
-        entries[
-            NamedValue(own_secrets.owner_of(key), own_secrets.name_of(key), ValueKind.SECRET)
-        ] = given
+        owner, name = own_secrets.owner_of(key), own_secrets.name_of(key)
+        entries[NamedValue(owner, name, ValueKind.SECRET)] = given
     for name, given in _read_section(written, ENVIRONMENT).items():
         entries[NamedValue(SHARED, name, ValueKind.VARIABLE)] = given
     for service in _read_section(written, SERVICES):
