@@ -221,7 +221,8 @@ def test_a_copy_that_an_admin_has_filled_is_refused_until_the_application_can_us
     assert prod.ops(SWITCH) == 0
 
     write = """INSERT INTO "Shop".orders DEFAULT VALUES RETURNING id, nextval('bills')"""
-    assert server.query(write, database="app", user=ROLE) == "1|1"
+    # The old database lacks these sequences, so they have skipped.
+    assert server.query(write, database="app", user=ROLE) == "100001|100001"
 
 
 def test_it_ends_the_roles_sessions_only_on_the_two_databases(
