@@ -3,8 +3,9 @@
 Tokens, webhooks and copied rows may still hold such an ID, and would then mean another user.
 
 A sequence continues exactly where its namesake in the old database has stopped. That is unknown
-after a restore at the vendor, if the old database was dropped, or if a migration has renamed the
-sequence. It then skips more values than the application is likely to have used.
+after a restore at the vendor, if the old database was dropped, if a migration has renamed the
+sequence, or if the damage has reset it. It then skips more values than the application is likely to
+have used.
 """
 
 from collections.abc import Mapping
@@ -63,6 +64,10 @@ class _Sequence(NamedTuple):
             return False
         return (self.last_used - value) * self.step >= 0
 
+    def has_passed(self, value: int) -> bool:
+        """Return True if it has certainly used a value that comes after this one."""
+        return self.has_reached(value) and self.last_used != value
+
     def find_value_after_a_skip(self, used: int | None) -> int | None:
         """Return the value that ends a skip, or None if this sequence must not or cannot skip.
 
@@ -94,14 +99,29 @@ def choose_targets(server: Server, switch: Switch, old: str, report: Report) -> 
     """
     database = switch.restored or server.live
     used = _read_used_values(server, old, report) if old else {}
-    exact = {} if switch.follows_the_vendor else used
     sequences = _read(server, database)
+    exact = {} if switch.follows_the_vendor else _drop_reset_values(used, sequences)
     skips = dict(switch.skips)
     for name in sorted(sequences.keys() - exact.keys() - skips.keys()):
         value = sequences[name].find_value_after_a_skip(used.get(name))
         if value is not None:
             skips[name] = value
     return Targets(database, sequences, exact, skips)
+
+
+def _drop_reset_values(
+    used: Mapping[str, int], restored: Mapping[str, _Sequence]
+) -> dict[str, int]:
+    """Return the old database's values, except those that are behind the restored ones.
+
+    Such a sequence was reset after the backup, by TRUNCATE … RESTART IDENTITY or by creating its
+    table again. Its value does not show how far it had got before that.
+    """
+    return {
+        name: value
+        for name, value in used.items()
+        if name in restored and not restored[name].has_passed(value)
+    }
 
 
 def advance(server: Server, targets: Targets) -> None:

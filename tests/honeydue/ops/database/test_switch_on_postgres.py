@@ -304,7 +304,8 @@ def test_each_sequence_continues_after_the_old_one_and_none_is_set_back(
 
     assert prod.ops(SWITCH) == 0
 
-    expected = {odd: 2**60 + 2, "down": -8, "unused": 1, "restarted": 500, "truncated": 90}
+    expected = {odd: 2**60 + 2, "down": -8, "unused": 1, "restarted": 500}
+    expected["truncated"] = 100_090  # The old value is lower, so that sequence was reset.
     assert {name: next_value(server, name) for name in expected} == expected
     assert "warning" not in prod.output
 
@@ -426,6 +427,29 @@ def test_only_the_sequence_that_a_migration_has_renamed_skips(
     assert prod.ops(SWITCH) == 0
 
     assert (in_live(server, SIGN_UP), next_value(server, "bills")) == ("100002", 8)
+    assert "warning" not in prod.output
+
+
+@pytest.mark.parametrize(
+    "damage",
+    ["TRUNCATE users RESTART IDENTITY", "DROP TABLE users; CREATE TABLE users (id serial)"],
+    ids=["truncated", "recreated"],
+)
+@pytest.mark.parametrize("is_killed", [False, True], ids=["at once", "resumed"])
+def test_a_sequence_that_the_damage_has_reset_skips_once(
+    prod: FakeProduction, damaged: Damaged, server: Postgres, damage: str, is_killed: bool
+) -> None:
+    tables = "CREATE TABLE users (id serial); CREATE SEQUENCE bills; CREATE SEQUENCE idle"
+    run_in_both(server, f"{tables}; SELECT nextval('idle'); {SIGN_UP}; {SIGN_UP}")
+    assert in_live(server, SIGN_UP) == "3"
+    in_live(server, f"SELECT setval('bills', 7); {damage}; {SIGN_UP}")
+    if is_killed:
+        damaged.kill_between_the_renames()
+
+    assert prod.ops(SWITCH) == 0
+
+    assert in_live(server, SIGN_UP) == "100003"
+    assert (next_value(server, "bills"), next_value(server, "idle")) == (8, 2)
     assert "warning" not in prod.output
 
 
