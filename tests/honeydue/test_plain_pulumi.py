@@ -211,7 +211,8 @@ def test_a_clone_without_their_code_is_first_told_to_get_it(
     with pytest.raises(OpsError) as refusal:
         rerun(monkeypatch, state=with_own(f"{Type.DNS_RECORD}::mx", f"{Type.DNS_RECORD}::spf"))
     pull, forget, _ = (step.command for step in refusal.value.fix)
-    assert (pull, forget) == ("git pull", "see docs/advanced/extras.md#remove-a-resource")
+    assert pull == "git pull --autostash"
+    assert forget == "see docs/advanced/extras.md#remove-a-resource"
 
 
 def test_what_no_code_has_to_declare_is_not_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
